@@ -732,7 +732,6 @@ class Storage(SnapshotReader, VersionReader, DataWriter, Protocol):
     lease: LeaseStore | None
     """None if the store belongs to one process, which needs no read lease."""
 
-    locks_stripes: bool
     """Whether writes of different stripes run side by side; see ``stripes.py``."""
 
     @property

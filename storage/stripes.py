@@ -1,9 +1,7 @@
 """Assigns the keys of a tenant to *stripes*, the units in which PostgreSQL locks them (``postgres/write/locks.py``).
 
 A write that touches few stripes locks only those, and runs beside writes of other stripes. Any other write locks its
-whole tenant. So an import sorts its rows into *bands* of neighbouring stripes, and sends batches of one band each.
-
-All releases that share a database must assign the same stripes. The bands are only an optimization.
+whole tenant, unless it only adds relationships. All releases that share a database must assign the same stripes.
 """
 
 from __future__ import annotations
@@ -19,9 +17,7 @@ from ringward.storage.reads import AttributeFilter
 STRIPES = 1000
 
 MAX_STRIPES = 32
-"""The most stripes that one write locks. PostgreSQL makes room for 64 locks per connection, tables included."""
-
-BANDS = STRIPES // MAX_STRIPES + 1
+"""The most stripes that one write locks exclusively. PostgreSQL makes room for 64 locks per connection."""
 
 
 def stripe_of(key: Sequence[str]) -> int:
@@ -29,16 +25,22 @@ def stripe_of(key: Sequence[str]) -> int:
     return crc32("\0".join(key).encode(errors="surrogatepass")) % STRIPES
 
 
-def band_of(key: Sequence[str]) -> int:
-    """Return the band of a key, from 0 on; a band has at most ``MAX_STRIPES`` stripes."""
-    return stripe_of(key) % BANDS
+def only_adds(change: AtomicChange) -> bool:
+    """Return whether a change does nothing but write relationships without times."""
+    return not (change.preconditions or change.deletes) and not any(
+        each.attributes_written or each.tuples_deleted or each.attributes_deleted or each.periods or each.additions
+        for each in change.writes
+    )
 
 
 def stripes_of(change: AtomicChange) -> Set[int] | None:
     """Return the stripes that a change has to lock; None if it has to lock its tenant.
 
-    It has to if it has a precondition, a filter that does not name what it deletes, or too many stripes.
+    It has to if it has a precondition, a filter that does not name what it deletes, or too many stripes. One that only
+    adds may have any number of stripes.
     """
+    if only_adds(change):
+        return {stripe_of(key) for changes in change.writes for key in changes.tuples_written}
     if change.preconditions:
         return None
     keys: list[Iterable[Sequence[str]]] = [changes.keys for changes in change.writes]
@@ -58,10 +60,15 @@ def stripes_of(change: AtomicChange) -> Set[int] | None:
 
 
 def joined_stripes(parts: Iterable[Set[int] | None]) -> Set[int] | None:
-    """Return the result of ``stripes_of`` for several changes together, given that for each."""
+    """Return the stripes of several changes together, given the result of ``stripes_of`` for each."""
     stripes: set[int] = set()
     for part in parts:
         if part is None:
             return None
         stripes |= part
-    return stripes if len(stripes) <= MAX_STRIPES else None
+    return stripes
+
+
+def exclusive_stripes(stripes: Set[int] | None) -> Set[int] | None:
+    """Return the stripes, or None if they are too many to lock exclusively."""
+    return stripes if stripes is not None and len(stripes) <= MAX_STRIPES else None

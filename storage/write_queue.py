@@ -3,8 +3,8 @@
 A write that finds its tenant idle starts at once. Those that arrive meanwhile form the next *group*. None of them reads
 or changes what an earlier one changes, so a store can test all preconditions first and then make all changes together.
 
-The next group starts as soon as the running ones have sent their COMMIT. So it is encoded meanwhile, and waits for its
-locks in the database, which then has work at once. It starts even earlier if it needs none of their locks.
+The next group starts as soon as it needs no lock of a running one, and adds none of its rows. A group with
+preconditions waits for its locks in the database anyway, so it starts once the running ones have sent their commit.
 
     if the transaction …                     its writes …
     commits                                  get their results, except those whose preconditions failed
@@ -32,7 +32,7 @@ import time
 from collections.abc import Callable, Coroutine, Iterator, Sequence, Set
 from contextvars import Context
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from itertools import islice
 from math import inf
 from typing import NamedTuple
@@ -49,10 +49,11 @@ from ringward.model.errors import (
 )
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.renames.log import NO_RENAMES, RenameLog
+from ringward.model.tuples import RelationTuple
 from ringward.storage.atomic import is_broad, size_of
 from ringward.storage.base import AppliedChange, AtomicChange, RequiredSchema
 from ringward.storage.changes import ensure_no_nul
-from ringward.storage.stripes import joined_stripes, stripes_of
+from ringward.storage.stripes import exclusive_stripes, joined_stripes, only_adds, stripes_of
 from ringward.storage.write_set import WriteSet
 
 MAX_GROUP_ROWS = 1000
@@ -96,7 +97,7 @@ class RenamesChanged(Conflict):
         super().__init__("the tenant's renames have changed")
 
 
-@dataclass(eq=False, slots=True)
+@dataclass(eq=False)
 class QueuedWrite:
     """A queued write, and the state of its caller.
 
@@ -106,7 +107,6 @@ class QueuedWrite:
         arrived_s: When it was queued, by ``time.monotonic``.
         deadline_s: The deadline of its call, by the same clock.
         rows: How many rows it changes, as far as the request shows.
-        stripes: See ``stripes_of``.
         max_group_size: The most writes of a group that includes it.
         outcome: The future that the caller awaits; None once the caller has left.
         group: The running group that includes it; None while it waits.
@@ -121,12 +121,16 @@ class QueuedWrite:
     arrived_s: float
     deadline_s: float
     rows: int
-    stripes: Set[int] | None
     max_group_size: int
     call: CurrentCall
     outcome: asyncio.Future[AppliedChange] | None
     group: WriteGroup | None = None
     refusal: AuthzError | None = None
+
+    @cached_property
+    def stripes(self) -> Set[int] | None:
+        """See ``stripes_of``; a write that is larger than a group locks its tenant."""
+        return stripes_of(self.change) if self.rows <= MAX_GROUP_ROWS else None
 
     @property
     def is_awaited(self) -> bool:
@@ -169,13 +173,14 @@ class WriteGroup:
     """Writes of one tenant for one transaction.
 
     All writes that require a schema require the same one, and all have the same renames. In each attempt, a store calls
-    ``begin`` once it holds its locks, and ``seal`` right before COMMIT. It may do so on any thread.
+    ``begin`` once it holds its locks, and ``seal`` right before COMMIT. If one statement does all three, it calls both
+    before that. It may do so on any thread.
 
     Args:
         on_sealed: Called by ``seal`` if it succeeds.
 
     Attributes:
-        stripes: The stripes that it has to lock; None if it has to lock the tenant.
+        only_adds: Whether it only adds relationships, and so can share its locks.
         has_begun: Whether a failure may be due to one of the writes, so that a smaller group might succeed.
         committing: The writes that were sealed.
         started_s: When the group was formed, by ``time.monotonic``.
@@ -185,12 +190,23 @@ class WriteGroup:
     def __init__(self, tenant: str, writes: Sequence[QueuedWrite], on_sealed: Callable[[], object]) -> None:
         self.tenant = tenant
         self.writes = writes
-        self.stripes = joined_stripes(write.stripes for write in writes)
+        self.only_adds = all(write.rows <= MAX_GROUP_ROWS and only_adds(write.change) for write in writes)
         self._on_sealed = on_sealed
         self.has_begun = False
         self.committing: Sequence[QueuedWrite] = ()
         self.started_s = time.monotonic()
         self.sealed_s: float | None = None
+
+    @cached_property
+    def stripes(self) -> Set[int] | None:
+        """The stripes that it has to lock; None if it has to lock the tenant."""
+        stripes = joined_stripes(write.stripes for write in self.writes)
+        return stripes if self.only_adds else exclusive_stripes(stripes)
+
+    @cached_property
+    def tuples_written(self) -> Set[RelationTuple]:
+        """The tuples that any of its writes writes."""
+        return {row for write in self.writes for changes in write.change.writes for row in changes.tuples_written}
 
     def begin(self) -> Sequence[QueuedWrite]:
         """Begin an attempt, and return the writes that are still wanted and not refused.
@@ -216,6 +232,16 @@ class WriteGroup:
         if any(write.not_after <= now for write in writes) or not any(write.is_wanted for write in writes):
             raise Regroup
         self._on_sealed()
+
+    def take_back(self) -> None:
+        """Forget an attempt that is known to have changed nothing.
+
+        Raises Regroup if a write is no longer wanted, whose caller must not wait for the next attempt.
+        """
+        self.has_begun = False
+        self.committing = ()
+        if not all(write.is_wanted for write in self.writes):
+            raise Regroup
 
 
 CommitGroup = Callable[[WriteGroup], Coroutine[object, None, Sequence[AppliedChange]]]
@@ -319,7 +345,6 @@ class WriteQueue:
             arrived_s=now_s,
             deadline_s=inf if left_s is None else now_s + left_s,
             rows=_rows_of(change),
-            stripes=stripes_of(change),
             max_group_size=1 if any(map(is_broad, change.deletes)) else self._limits.max_group_size,
             call=current_call(),
             outcome=None,
@@ -403,9 +428,10 @@ class WriteQueue:
         running = queue.running
         if len(running) >= self._limits.max_running:
             return False
-        if any(group.stripes is None and not group.committing for group in running):
+        first = queue.waiting[0]
+        if any(group.stripes is None and not (group.committing and first.change.preconditions) for group in running):
             return False
-        return queue.waiting[0].is_large or sum(not group.writes[0].is_large for group in running) < _MAX_SMALL_GROUPS
+        return first.is_large or sum(not group.writes[0].is_large for group in running) < _MAX_SMALL_GROUPS
 
     def _finish(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
         """End the writes of a group, or queue them again, as the table at the top says."""
@@ -497,9 +523,11 @@ def _rows_of(change: AtomicChange) -> int:
 
 
 def _can_follow(group: WriteGroup, running: WriteGroup) -> bool:
-    """Return whether a group would wait for no more than the commit of a running one."""
-    if running.committing:
+    """Return whether a group may start beside a running one."""
+    if running.committing and any(write.change.preconditions for write in group.writes):
         return True
+    if group.only_adds and running.only_adds:
+        return group.tuples_written.isdisjoint(running.tuples_written)
     return group.stripes is not None and running.stripes is not None and group.stripes.isdisjoint(running.stripes)
 
 

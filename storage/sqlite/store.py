@@ -66,7 +66,6 @@ class SqliteStorage:
     """
 
     lease: LeaseStore | None = None
-    locks_stripes = False
 
     def __init__(
         self,

@@ -2,7 +2,7 @@
 
 from ringward.storage.base import AtomicChange
 from ringward.storage.postgres.write.locks import locks_on_stripes
-from ringward.storage.stripes import stripes_of
+from ringward.storage.stripes import exclusive_stripes, stripes_of
 
 
 async def write_to(store, tenant, changesets, **options):
@@ -14,5 +14,5 @@ async def delete_from(store, tenant, *filters, **options):
 
 
 def locks_on_keys(tenant, changesets):
-    """The locks that a write of these changesets takes on PostgreSQL."""
-    return locks_on_stripes(tenant, stripes_of(AtomicChange(writes=changesets)))
+    """Locks that keep a write of these changesets waiting on PostgreSQL."""
+    return locks_on_stripes(tenant, exclusive_stripes(stripes_of(AtomicChange(writes=changesets))))

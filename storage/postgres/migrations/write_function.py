@@ -85,14 +85,16 @@ CREATE OR REPLACE FUNCTION ringward.lock(_keys bigint[], _shared integer, _waits
 LANGUAGE plpgsql AS $$
 DECLARE
     units integer = cardinality(_keys) / 250 + 1;
+    room integer;
     ignored boolean;
 BEGIN
     IF cardinality(_keys) > 33 THEN
-        IF units > (SELECT count(*) FROM (
-            SELECT FROM generate_series(1,
-                current_setting('max_locks_per_transaction')::integer * current_setting('max_connections')::integer / 500
-            ) AS unit WHERE pg_try_advisory_xact_lock(x'72776c6b'::int, unit) LIMIT units
-        ) AS reserved) THEN
+        room = current_setting('max_locks_per_transaction')::integer * current_setting('max_connections')::integer / 2;
+        FOR unit IN 1 .. room / 250 LOOP
+            IF pg_try_advisory_xact_lock(x'72776c6b'::int, unit) THEN units = units - 1; END IF;
+            EXIT WHEN units = 0;
+        END LOOP;
+        IF units > 0 THEN
             _keys = _keys[1:1];
             _shared = 0;
         END IF;
@@ -178,8 +180,9 @@ _EXPAND_PATTERNS = f"""
             UNION ALL SELECT * FROM {_given("_deleted_tuples", *_KEY, "place")}
         ) AS named GROUP BY {", ".join(_KEY)}
     ) AS keys;
-    IF jsonb_array_length(_authors::jsonb) > 1 THEN
-        _authors = jsonb_set(_authors::jsonb, '{{1}}', places || (_authors::jsonb -> 1));
+    authors = current_setting('ringward.authors');
+    IF authors -> 1 IS NOT NULL THEN
+        ignored = set_config('ringward.authors', jsonb_set(authors, '{{1}}', places || (authors -> 1))::text, true);
     END IF;
 """
 
@@ -230,7 +233,7 @@ _CHANGE_SCHEDULE = f"""
 # node that loses the reply. A node that listens for commits holds the last lock in shared mode.
 WRITE = f"""
 CREATE OR REPLACE FUNCTION ringward.write(
-    _tenant text, _locks bigint[], _shared_locks integer, _attempt bigint, _times float8[], _version text, _step text,
+    _tenant text, _locks bigint[], _shared_locks integer, _attempt uuid, _times float8[], _version text, _step text,
     _authors text, _row_authors text[], _deleted_tuples text[], _patterns text[], _tuples text[],
     _deleted_attributes text[], _attributes text[], _schedule text[], _is_timed boolean,
     OUT refusal text, OUT at timestamptz, OUT xid xid8, OUT epoch bigint, OUT taken pg_snapshot, OUT id_offset bigint,
@@ -239,13 +242,14 @@ CREATE OR REPLACE FUNCTION ringward.write(
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sort = off SET jit = off
 SET row_security = off AS $$
 DECLARE
+    authors jsonb;
     places jsonb;
     ignored text;
 BEGIN
     IF _locks IS NOT NULL THEN {_TRY_LOCKS} END IF;
     IF _attempt IS NOT NULL THEN {_RECORD} ELSE has_times = {_HAS_TIMES}; END IF;
-    IF _patterns IS NOT NULL THEN {_EXPAND_PATTERNS} END IF;
     IF _authors IS NOT NULL THEN ignored = set_config('ringward.authors', _authors, true); END IF;
+    IF _patterns IS NOT NULL THEN {_EXPAND_PATTERNS} END IF;
     IF _deleted_tuples IS NOT NULL THEN
         {_deletion("tuples", "_deleted_tuples", _KEY, more=f", {RELEASE_ENTRY}")};
     END IF;

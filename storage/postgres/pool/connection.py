@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from time import monotonic
 from types import SimpleNamespace
@@ -90,7 +90,7 @@ class PooledConnection(asyncpg.Connection):
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.opened_at = self.idle_since = self.replace_at = 0.0
-        self.commit: asyncio.Task[str] | None = None
+        self.commit: asyncio.Task[tuple[Sequence[asyncpg.Record], str]] | None = None
         self.warning = self.begin = ""
         self.refuses_writes = self.is_standby = False
         self.is_direct = self.has_all_settings = self.has_rotating_password = False
@@ -209,8 +209,10 @@ def _unanswered_ms(silent_s: int) -> int:
     return 1000 * (silent_s + _PROBES * _probe_interval_s(silent_s))
 
 
-async def commit(connection: PooledConnection, *, patience_s: float) -> None:
-    """Commit the transaction of a connection.
+async def commit(
+    connection: PooledConnection, statement: str = "COMMIT", *arguments: object, patience_s: float
+) -> Sequence[asyncpg.Record]:
+    """Commit the transaction of a connection, or run a statement with arguments that is one; return its rows.
 
     ``connection.commit`` is set until the server has answered.
 
@@ -218,7 +220,7 @@ async def commit(connection: PooledConnection, *, patience_s: float) -> None:
     lost. Raises the driver's error as it is if the transaction was rolled back.
     """
     # COMMIT runs in a task of its own, and ``asyncio.wait`` cancels it neither at the timeout nor with the caller.
-    sent = connection.commit = asyncio.get_running_loop().create_task(_acknowledgement_of(connection))
+    sent = connection.commit = asyncio.get_running_loop().create_task(_answer_to(connection, statement, arguments))
     await asyncio.wait([sent], timeout=patience_s)
     if not sent.done():
         log.warning("the database does not acknowledge a commit; is a synchronous standby missing?", after_s=patience_s)
@@ -230,17 +232,25 @@ async def commit(connection: PooledConnection, *, patience_s: float) -> None:
         raise error
     if error is not None:
         raise outcome_unknown(CONNECTION_LOST) from error
-    if warning := sent.result():
+    rows, warning = sent.result()
+    if warning:
         log.warning("the database committed with a warning", warning=warning)
         raise outcome_unknown("the database committed the write without its standby")
+    return rows
 
 
-async def _acknowledgement_of(connection: PooledConnection) -> str:
-    """Send COMMIT; return the warning that came with the acknowledgement, empty if there was none."""
+async def _answer_to(
+    connection: PooledConnection, statement: str, arguments: Sequence[object]
+) -> tuple[Sequence[asyncpg.Record], str]:
+    """Send a statement that commits; return its rows, and the warning that came with them, empty if there was none."""
     connection.warning = ""
-    await connection.execute("COMMIT", timeout=_NO_LIMIT_S)
+    rows: Sequence[asyncpg.Record] = ()
+    if arguments:
+        rows = await connection.fetch(statement, *arguments, timeout=_NO_LIMIT_S)
+    else:
+        await connection.execute(statement, timeout=_NO_LIMIT_S)
     # Read with no await since the answer: a server that is shutting down sends warnings too.
-    return connection.warning
+    return rows, connection.warning
 
 
 def outcome_unknown(reason: str) -> OutcomeUnknown:

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from time import monotonic
-from typing import Self, TypeVar
+from typing import Any, Self, TypeVar
 
 import asyncpg
 import structlog
@@ -24,12 +24,10 @@ import structlog
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, LimitExceeded, OutcomeUnknown, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_lost_connection, translated
-from ringward.storage.postgres.lease_fence import MARK
 from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY, PooledConnection, commit
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.sessions import POOLED, time_limits
 from ringward.storage.postgres.pool.watchdog import Watchdog
-from ringward.storage.postgres.rename_fence import RENAME_MARK
 from ringward.storage.postgres.settings import PostgresSettings
 
 log = structlog.get_logger(__name__)
@@ -155,9 +153,16 @@ class Pool:
             if connection.is_standby or not connection.is_direct:
                 begin = f"{begin};{READ_ONLY_IN_RECOVERY}"
             with waiting_for("lock" if first else "store"):
-                await connection.execute(f"{begin};{MARK};{RENAME_MARK};{first}")
+                await connection.execute(f"{begin};{first}")
             yield connection
             await commit(connection, patience_s=self._settings.statement_timeout_s)
+
+    def connection(self) -> AbstractAsyncContextManager[PooledConnection]:
+        """Return a context with a connection for a statement that commits by itself, through ``commit``.
+
+        Raises as ``transaction``.
+        """
+        return self._connection(ErrorCode.DATASTORE)
 
     async def read_in_transaction(self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
         """Run read-only statements that all see one state of the database.
@@ -302,7 +307,7 @@ class Pool:
         Raises our error in place of one of the driver's. The caller must raise any other error again.
         """
         connection.refuses_writes |= isinstance(error, asyncpg.ReadOnlySQLTransactionError)
-        if is_lost_connection(error):
+        if is_lost_connection(error.__cause__ if isinstance(error, OutcomeUnknown) else error):
             # The idle connections may be dead too, and the retry would fail on one of them.
             self._connections.drop_idle()
         cleaning = self._start_cleaning(connection)
@@ -350,7 +355,7 @@ class Pool:
         finally:
             self._release(connection)
 
-    async def _wait_for_commit(self, connection: PooledConnection, sent: asyncio.Task[str]) -> None:
+    async def _wait_for_commit(self, connection: PooledConnection, sent: asyncio.Task[Any]) -> None:
         """Wait for the answer to a COMMIT whose caller has left, until the connection is lost or the pool closed."""
         self._abandoned_commits.add(connection)
         try:

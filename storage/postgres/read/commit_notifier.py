@@ -9,6 +9,7 @@ Notifications are sent after the commit, not as part of it. PostgreSQL lets only
 notification, including its wait for the disk, so all writers of all nodes would queue. Sent separately, one statement
 covers all commits made meanwhile. If a node dies between the two, the polls of the other nodes find the commit.
 A notification is a transaction of its own, so a node pauses after each; the first after a quiet time is sent at once.
+A node that listens holds an advisory lock, by which a write learns that it needs no notification while none does.
 """
 
 from __future__ import annotations
@@ -45,6 +46,8 @@ SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXIS
 ) AS has_come
 FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, since, place) ORDER BY place
 """  # noqa: S608 - names are constants
+# ``ringward.write`` tries this lock and keeps it until its commit, so this waits for writes that found it free.
+_MARK_LISTENER = "SELECT pg_advisory_lock_shared(x'72776764'::int, 4)"
 _HEARTBEAT = f"SELECT 'listening' WHERE {IS_WRITABLE}"
 _NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0
@@ -101,13 +104,14 @@ class PostgresCommitNotifier:
                 await waiter.woken.wait()
         self._ensure_open()
 
-    def announce(self, tenant: str) -> None:
-        """Notify all nodes of a commit of the tenant, and wake the waiters of this node at once."""
+    def announce(self, tenant: str, has_listeners: bool = True) -> None:
+        """Wake the waiters of this node for a commit of the tenant, and notify the other nodes if any may listen."""
         digest = _digest_of(tenant)
         self._wake(digest)
-        self._unsent.add(digest)
-        self._has_unsent.set()
-        self._start()
+        if has_listeners:
+            self._unsent.add(digest)
+            self._has_unsent.set()
+            self._start()
 
     async def close(self) -> None:
         """Wake all waiters, stop the background tasks, and refuse new waiters; idempotent."""
@@ -226,6 +230,7 @@ class PostgresCommitNotifier:
             connection.add_termination_listener(lambda _: lost.set())
             async with asyncio.timeout(2 * _HEARTBEAT_S):
                 await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
+                await connection.execute(_MARK_LISTENER)
             # Commits made before LISTEN took effect have sent this connection no notification.
             await self._poll_once()
             while not lost.is_set():

@@ -1,22 +1,25 @@
-"""Finds the live rows that match filters, inside a write transaction.
+"""Finds and deletes the live rows that match filters, inside a write transaction.
 
 Filters of the same form share a statement.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import asyncpg
 
 from ringward.model.attributes import EntityAttribute
 from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Deletion
 from ringward.storage.base import RowGroup
+from ringward.storage.postgres.migrations.write_function import RELEASE_ENTRY
 from ringward.storage.postgres.snapshots import LIVE
+from ringward.storage.postgres.write.transaction_record import TransactionRecord
 from ringward.storage.reads import DataFilter
 from ringward.storage.row_groups import grouping, groups_of, tables_to_group
-from ringward.storage.schedule import PENDING
+from ringward.storage.schedule import PENDING, SCHEDULE
 from ringward.storage.tables import TUPLES, Restriction, Table, restriction_of, table_of
 
 _KEY = ", ".join(TUPLES.columns)
@@ -25,6 +28,9 @@ SELECT {_KEY} FROM ringward.tuples WHERE {{0}}
 UNION ALL SELECT {_KEY} FROM ringward.schedule WHERE {{0}} AND state = '{PENDING}'
 """  # noqa: S608 - names are constants
 _ATTRIBUTE_KEYS = "SELECT entity_type, entity_id, name FROM ringward.attributes WHERE {0}"
+
+ON_EXPIRY = {"tuples": f", {RELEASE_ENTRY}", "attributes": "", "schedule": ", due_at = NULL"}
+"""SQL for each table, which follows the assignment of ``expired``."""
 
 
 async def have_matches(connection: asyncpg.Connection, tenant: str, filters: Sequence[DataFilter]) -> Sequence[bool]:
@@ -49,6 +55,29 @@ async def read_matches(
         for place, *key in await connection.fetch(statement, tenant, *arguments, limit - len(found)):
             found.append((place, RelationTuple(*key) if table is TUPLES else EntityAttribute(*key)))
     return found
+
+
+async def delete_matches(
+    connection: asyncpg.Connection, record: TransactionRecord, deletions: Iterable[Deletion]
+) -> int:
+    """Delete any number of rows and their times, before the transaction adds any; return how many items those were."""
+    deleted = 0
+    for where, kept in deletions:
+        condition, arguments = live_matching(restriction_of(where))
+        if kept:
+            lists = ", ".join(f"${len(arguments) + 2 + place}::text[]" for place in range(len(TUPLES.columns)))
+            condition += f" AND ({_KEY}) NOT IN (SELECT * FROM unnest({lists}))"  # noqa: S608 - constants
+            arguments += zip(*kept, strict=True)
+        table = table_of(where)
+        for each in (table, SCHEDULE) if table is TUPLES and record.has_times else (table,):
+            # The other rows of the schedule have a tuple, which is counted.
+            is_item = f"state = '{PENDING}'" if each is SCHEDULE else "true"
+            statement = f"""WITH changed AS (
+                UPDATE ringward.{each.name} SET expired = pg_current_xact_id(){ON_EXPIRY[each.name]}
+                WHERE {condition} RETURNING {is_item} AS is_item
+            ) SELECT count(*) FROM changed WHERE is_item"""  # noqa: S608 - names are constants
+            deleted += await connection.fetchval(statement, record.tenant, *arguments)
+    return deleted
 
 
 async def read_groups(connection: asyncpg.Connection, tenant: str, where: DataFilter) -> Sequence[RowGroup]:

@@ -7,6 +7,10 @@ serialisable, and cannot deadlock, since locks are taken in ascending order.
 
 Locks are striped, since the server's table of locks is limited (``storage/stripes.py``). A writer of a few stripes
 takes a shared lock on the tenant, and locks those stripes. Any other locks the tenant.
+
+A writer that only adds relationships takes shared locks on its stripes, however many they are, as long as the server
+has room for them (``ringward.lock``). Two such writers don't depend on each other unless they add the same new row. The
+unique index then fails one of them, which tries again.
 """
 
 from __future__ import annotations
@@ -21,36 +25,37 @@ _PLACES = 1024  # the lock numbers of one tenant: for itself, its stripes and it
 
 
 class Locks(NamedTuple):
-    """Keys of advisory locks in ascending order, and which of them are shared."""
+    """Keys of advisory locks in ascending order, and how many of the first ones are shared."""
 
     keys: Sequence[int]
-    shared: Sequence[bool]
+    shared: int = 0
 
 
-NO_LOCKS = Locks((), ())
+NO_LOCKS = Locks(())
 
 
-def locks_on_stripes(tenant: str, stripes: Set[int] | None) -> Locks:
+def locks_on_stripes(tenant: str, stripes: Set[int] | None, *, is_shared: bool = False) -> Locks:
     """Return the locks for a result of ``stripes_of``."""
     if stripes is None:
         return locks_on_tenant(tenant)
     first = _first_number(tenant)
-    return Locks([first, *(first + 1 + stripe for stripe in sorted(stripes))], [True, *(False for _ in stripes)])
+    keys = [first, *[first + 1 + stripe for stripe in sorted(stripes)]]
+    return Locks(keys, len(keys) if is_shared else 1)
 
 
 def locks_on_tenant(tenant: str) -> Locks:
     """Return the lock for changes to anything of a tenant."""
-    return Locks([_first_number(tenant)], [False])
+    return Locks([_first_number(tenant)])
 
 
 def locks_on_schemas(tenant: str) -> Locks:
     """Return the lock for writing schema versions."""
-    return Locks([_first_number(tenant) + _SCHEMAS], [False])
+    return Locks([_first_number(tenant) + _SCHEMAS])
 
 
 def locks_on_tenant_and_schemas(tenant: str) -> Locks:
     """Return the locks for a schema version that changes data too."""
-    return Locks([_first_number(tenant), _first_number(tenant) + _SCHEMAS], [False, False])
+    return Locks([_first_number(tenant), _first_number(tenant) + _SCHEMAS])
 
 
 def lock_statement(locks: Locks, *first: str) -> str:
@@ -61,11 +66,8 @@ def lock_statement(locks: Locks, *first: str) -> str:
     Args:
         first: SQL for locks to take before these.
     """
-    calls = [
-        f"pg_advisory_xact_lock_shared({key:d})" if is_shared else f"pg_advisory_xact_lock({key:d})"
-        for key, is_shared in zip(*locks, strict=True)
-    ]
-    return f"SELECT {', '.join([*first, *calls])}" if calls else ""
+    own = [f"ringward.lock('{{{','.join(map(str, locks.keys))}}}', {locks.shared:d}, true)"] if locks.keys else []
+    return f"SELECT {', '.join([*first, *own])}" if own else ""
 
 
 @lru_cache(1024)

@@ -22,8 +22,12 @@ from ringward.storage.postgres.write.filters import read_groups
 from ringward.storage.postgres.write.locks import locks_on_schemas, locks_on_tenant_and_schemas
 from ringward.storage.postgres.write.permits import TransactionKind
 from ringward.storage.postgres.write.renames import apply_step, read_rename_log
-from ringward.storage.postgres.write.schedule import MAINTAINS_TIMES
-from ringward.storage.postgres.write.transaction_record import TransactionRecord, finish_long, record_transaction
+from ringward.storage.postgres.write.transaction_record import (
+    TransactionRecord,
+    WriteCall,
+    finish_long,
+    record_transaction,
+)
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.renames.rows import author_of_rows
 
@@ -82,13 +86,12 @@ class _Appender:
         """Store a version that has a guard, or was a step before the locks were released and most likely still is."""
         version = new.record.version
         authors = authors_setting([author_of_rows(self._author, version)])
-        record = await record_transaction(connection, self._tenant, authors=authors)
+        record = await record_transaction(connection, WriteCall(self._tenant, authors=authors))
         if not await self._is_needed(connection, new):
             return record
         step = (await read_rename_log(connection, self._tenant)).step_to(version, new.names)
         if new.guard:
-            # The history's trigger fails a recorded transaction that ignores the tenant's times. This one changes none.
-            await connection.execute(PLAN_FOR_FILTERS + (MAINTAINS_TIMES if record.has_times else ""))
+            await connection.execute(PLAN_FOR_FILTERS)
             new.guard.judge([await read_groups(connection, self._tenant, where) for where in new.guard.filters])
         if step is not None:
             step = step._replace(xid=record.id + record.id_offset, time=record.created_at.timestamp())

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
 from typing import NamedTuple, TypeVar
 
 import asyncpg
@@ -92,6 +92,14 @@ class WritePermits:
                 # then try another short attempt.
                 pause_s = min(clock() - began_s, _MAX_PAUSE_S)
 
+    async def run_alone(self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
+        """Run ``work`` with a permit, on a connection outside a transaction; it must not wait for locks.
+
+        Raises as ``run``.
+        """
+        async with self._permitted(self._pool.connection()) as connection:
+            return await work(connection)
+
     async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
         """Run the transaction once, with a long permit if one becomes free, and otherwise as a short attempt.
 
@@ -116,7 +124,7 @@ class WritePermits:
                     # Only the wait for the locks can be long, so the long permit ends once they are held.
                     until_locked.callback(self._long_permits.release)
             try:
-                async with self._transaction(kind.setup + locks) as connection:
+                async with self._permitted(self._pool.transaction(kind.setup + locks)) as connection:
                     is_locked = True
                     until_locked.close()
                     if not kind.is_unbounded:
@@ -124,18 +132,18 @@ class WritePermits:
                     run = _without_limit if is_long else _with_short_limit
                     return await run(connection, work)
             except Unavailable as error:
-                # A lock timeout during the work, as from the fence, is not one that a long permit would avoid.
+                # A lock timeout during the work is not one that a long permit would avoid.
                 if not is_locked and isinstance(error.__cause__, asyncpg.LockNotAvailableError):
                     raise _LockHeld from error
                 raise
 
     @asynccontextmanager
-    async def _transaction(self, first: str) -> AsyncIterator[PooledConnection]:
-        """Take a permit, and yield a connection in a transaction."""
+    async def _permitted(self, use: AbstractAsyncContextManager[PooledConnection]) -> AsyncIterator[PooledConnection]:
+        """Take a permit, and yield the connection of a use of the pool."""
         await self._take_permit()
         connection: PooledConnection | None = None
         try:
-            async with self._pool.transaction(first) as connection:
+            async with use as connection:
                 yield connection
         finally:
             # An unanswered COMMIT still occupies its connection after the caller has left. It keeps its permit, or such

@@ -1,4 +1,4 @@
-"""Reads and changes the schedule; ``storage/schedule.py`` decides what to change."""
+"""Reads the schedule, which ``ringward.write`` changes as ``storage/schedule.py`` decides."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ import asyncpg
 from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.storage.atomic import Deletion
-from ringward.storage.base import Changeset, DueTenants
+from ringward.storage.base import DueTenants
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK, IN_ORDER_OF_TIME, NEXT_DUE, TIMED_WRITES_OF
 from ringward.storage.postgres.read.heads import HeadReader
@@ -18,7 +17,6 @@ from ringward.storage.postgres.read.pages import PostgresSelection, read_page
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, visible, visible_version
-from ringward.storage.postgres.write.changes import FIND_BY_KEY, execute_changes, expiry_statement
 from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
     DUE_AT,
@@ -28,29 +26,18 @@ from ringward.storage.schedule import (
     VERSION_COLUMNS,
     ScheduleRow,
     TransitionsDue,
-    has_begun_or_ended,
-    periods_after,
     relationship_of,
-    schedule_change,
 )
 from ringward.storage.tables import TUPLES, restriction_of
 from ringward.storage.versions import ScheduleVersion
-
-MAINTAINS_TIMES = "SET LOCAL ringward.has_times = 'on';"
-"""SQL that a transaction runs before it reads or changes the schedule; see migration 5."""
-
-WITH_TIMES = f"{MAINTAINS_TIMES} {FIND_BY_KEY}"
-"""The same, for the statements of this module."""
-
-FENCE = "INSERT INTO ringward.schedule (tenant) SELECT '' WHERE false"
-"""SQL whose trigger shuts out earlier releases. It may give the transaction its id, so it must follow the locks."""
 
 _ROWS_PER_STATEMENT = 1000
 _KEY = ", ".join(TUPLES.columns)
 _COLUMNS = ", ".join(SCHEDULE.columns)
 _KEYS = ", ".join(f"${number}::text[]" for number in range(3, 9))
 
-# The statements have the shapes that changes.py explains. $2 is the tenant, as in statements at a snapshot.
+# Each key is one descent into the index by entity, which alone has that order.
+# $2 is the tenant, as in statements at a snapshot.
 _FIND = f"""
 SELECT found.* FROM unnest({_KEYS}) AS given ({_KEY}) CROSS JOIN LATERAL (
     SELECT {{columns}} FROM ringward.{{table}}
@@ -61,22 +48,6 @@ _LIVE_VERSION = "expired >= $1 ORDER BY expired LIMIT 1"
 _VISIBLE = _FIND.format(table="schedule", columns=_COLUMNS, version=visible_version("{at}"))
 _LIVE = _FIND.format(table="schedule", columns=_COLUMNS, version=_LIVE_VERSION)
 _LIVE_TUPLES = _FIND.format(table="tuples", columns=_KEY, version=_LIVE_VERSION)
-_EXPIRE = f"""
-INSERT INTO ringward.schedule OVERRIDING SYSTEM VALUE
-{_FIND.format(table="schedule", columns="*", version=_LIVE_VERSION)}
-ON CONFLICT (tenant, id) DO UPDATE SET expired = pg_current_xact_id(), due_at = NULL
-"""
-_INSERT = f"""
-INSERT INTO ringward.schedule (tenant, {_COLUMNS}, due_at)
-SELECT $1, * FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[],
-    $8::bigint[], $9::bigint[], $10::text[], $11::bigint[])
-"""  # noqa: S608 - names are constants
-# A timed write leaves a row that is expired from the start. Watch and the history would report that row if it were the
-# tenant's own. A new table would make ``pg_restore --clean`` of an earlier dump fail.
-_RECORD_TIMED_WRITE = f"""
-INSERT INTO ringward.schedule (tenant, {_KEY}, state, expired)
-VALUES ({TIMED_WRITES_OF.format("$1")}, '', '', '', '', '', '', '', pg_current_xact_id())
-"""  # noqa: S608 - names are constants
 FORGET_TIMED_WRITES = f"DELETE FROM ringward.schedule WHERE tenant = {TIMED_WRITES_OF.format('$1')}"  # noqa: S608
 _IS_DUE = f"<= (SELECT floor({CLOCK})::bigint)"
 _DUE_ROWS = f"""
@@ -128,43 +99,6 @@ async def read_stored(connection: asyncpg.Connection, tenant: str, keys: Sequenc
         periods |= {RelationTuple(*row): ALWAYS for row in await connection.fetch(_LIVE_TUPLES, LIVE, tenant, *columns)}
         periods.update(map(relationship_of, await connection.fetch(_LIVE, LIVE, tenant, *columns)))
     return [*map(Relationship._make, periods.items())]
-
-
-async def update_schedule(
-    connection: asyncpg.Connection,
-    tenant: str,
-    *,
-    deletions: Sequence[Deletion],
-    changesets: Sequence[Changeset],
-    time: float,
-) -> int:
-    """Replace the times of the relationships that a write names or matches.
-
-    Args:
-        time: The Unix time of the transaction.
-
-    Returns:
-        How many pending relationships the filters removed.
-    """
-    of_tuples = [each for each in deletions if isinstance(each.where, TupleFilter)]
-    expiries = (expiry_statement(*each, of_times=True) for each in of_tuples)
-    cancelled = await execute_changes(connection, tenant, expiries)
-    # A deleted relationship keeps no times. The changesets come after the deletions, so theirs take precedence.
-    deleted = {where: ALWAYS for where, _ in deletions if isinstance(where, RelationTuple)}
-    periods = {**deleted, **periods_after(changesets)}
-    stored: list[ScheduleRow] = []
-    for keys in _by_column([row for row in periods if is_searchable(*row)]):
-        stored += map(ScheduleRow.of, await connection.fetch(_LIVE, LIVE, tenant, *keys))
-    removed, added = schedule_change(periods, stored, time)
-    for keys in _by_column([row.relationship for row in removed]):
-        await connection.execute(_EXPIRE, LIVE, tenant, *keys)
-    for values in _by_column([row.values for row in added]):
-        await connection.execute(_INSERT, tenant, *values)
-    # A row that has just expired outdates the earlier tokens anyway.
-    if not removed and has_begun_or_ended(periods.values(), time):
-        await connection.execute(_RECORD_TIMED_WRITE, tenant)
-    # A pending relationship has no tuple, so its deletion has not been counted yet.
-    return cancelled + sum(row.state == PENDING and row.relationship in deleted for row in removed)
 
 
 class PostgresSchedule:

@@ -1,45 +1,38 @@
-"""Records a write transaction, in one statement that also makes its first change.
+"""Calls ``ringward.write``, which records a transaction and changes its rows (``migrations/write_function.py``).
 
-The statement begins when all locks are held, so its snapshot sees all transactions that held them before, including a
-deletion of the tenant. It also checks the required schema and renames, and the server's counter. If a check fails, it
-changes nothing and uses no transaction id.
+The function checks the required schema and renames, and the server's counter. It does so when all locks are held, so it
+sees all transactions that held them before, including a deletion of the tenant.
 """
 
 from __future__ import annotations
 
+import random
+from collections.abc import Sequence
 from datetime import datetime
-from functools import lru_cache
+from math import inf
+from time import time_ns
 from typing import NamedTuple
 
 import asyncpg
 
+from ringward.model.history import Author
 from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
+from ringward.storage.history.entries import stored_author
 from ringward.storage.postgres.admin.readiness import ensure_counter
-from ringward.storage.postgres.horizon import HORIZON
-from ringward.storage.postgres.rename_fence import LAST_STEP
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, snapshot_with, trimmed
-from ringward.storage.postgres.write.changes import COUNT_DELETED, ChangeStatement
+from ringward.storage.postgres.write.changes import NetChange, array_literal
+from ringward.storage.postgres.write.locks import Locks
 from ringward.storage.write_queue import RenamesChanged
 
-_RECORD = """
-WITH state AS (
-    SELECT pg_current_snapshot() AS taken,
-        coalesce((SELECT id FROM ringward.transactions ORDER BY id DESC LIMIT 1), '0') AS newest,
-        {has_renames} AS has_renames
-), recorded AS (
-    INSERT INTO ringward.transactions (tenant)
-    SELECT $1::text FROM state WHERE newest < pg_snapshot_xmax(taken) AND has_renames AND {has_schema}
-    RETURNING id, created_at, epoch
-){change}
-SELECT id, created_at, epoch, taken, newest, (SELECT id_offset FROM {horizon}),
-    (SELECT id FROM ringward.schedule WHERE tenant = $1 ORDER BY id DESC LIMIT 1) IS NOT NULL, ({deleted}),
-    has_renames, set_config('ringward.authors', ${authors}, true) IS NULL
-FROM state LEFT JOIN recorded ON true
-"""
-_IS_LATEST = "${} = (SELECT version FROM ringward.schemas WHERE tenant = $1 ORDER BY sequence DESC LIMIT 1)"
-_LAST_STEP = LAST_STEP.format("$1")
+WRITE = f"""
+SELECT * FROM ringward.write(
+    $1, $2, $3, $4::text::uuid, $5, $6, $7, $8, {", ".join(f"${number}::text::text[]" for number in range(9, 16))}, $16
+)
+"""  # noqa: S608 - numbers
+"""SQL that takes ``WriteCall.arguments``."""
+
 _RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
 # The conditions are those of ``read/head_query.py``, which keep the planner to the indexes by transaction.
 _OWN_ROWS = " UNION ALL ".join(
@@ -59,65 +52,130 @@ UPDATE ringward.transactions AS own SET changed_types = (
 _DATE_AGAIN = """
 UPDATE ringward.transactions SET created_at = clock_timestamp() WHERE tenant = $1 AND id = $2 RETURNING created_at
 """
+_NO_ROWS = NetChange()
+
+
+class CallRefused(Exception):
+    """Says that a call has changed nothing, and that another kind of transaction may succeed.
+
+    It never leaves a store.
+
+    Attributes:
+        needs_exclusive_locks: Whether shared locks were not enough to add the relationships.
+    """
+
+    def __init__(self, *, needs_exclusive_locks: bool = False) -> None:
+        super().__init__()
+        self.needs_exclusive_locks = needs_exclusive_locks
 
 
 class TransactionRecord(NamedTuple):
     """A row of ``ringward.transactions``, and the snapshot that includes it.
 
     Attributes:
+        attempt: The number by which the node finds the row if it loses the reply.
         id: The transaction id, as stored.
         snapshot: Its ids have the id offset added.
         has_times: Whether the tenant had rows in the schedule, live or not, when the transaction held its locks.
-        deleted: How many items its filters have removed.
+        deleted: For each item that the deletes of a write have removed, the place of that write in its group.
+        has_listeners: Whether another node may be waiting for a notification of the commit.
     """
 
     tenant: str
+    attempt: str
     id: int
     created_at: datetime
     snapshot: Snapshot
     has_times: bool = False
-    deleted: int = 0
+    deleted: Sequence[int] = ()
     id_offset: int = 0
+    has_listeners: bool = True
 
 
-async def record_transaction(
-    connection: asyncpg.Connection,
-    tenant: str,
-    *,
-    change: ChangeStatement | None = None,
-    schema: RequiredSchema | None = None,
-    renames: RenameLog | None = None,
-    authors: str = "",
-) -> TransactionRecord:
-    """Give the transaction its id and its row, and make a change.
+class WriteCall(NamedTuple):
+    """What a call of ``ringward.write`` requires and changes.
 
-    Raises as ``ensure_counter``, and NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema. Raises
-    RenamesChanged if it has another log than ``renames``.
-
-    Args:
+    Attributes:
+        renames: The log that the tenant must have; None if the changes are right for any.
         authors: The result of ``authors_setting``.
+        row_authors: Instead, the author of each write, if the whole transaction only adds these relationships.
     """
-    template, arguments, is_counted = change or ChangeStatement("", ())
-    has_schema = "true"
-    if schema is not None:
-        arguments = (*arguments, schema.version)
-        has_schema = _IS_LATEST.format(1 + len(arguments))
-    has_renames = "true"
-    if renames is not None:
-        arguments = (*arguments, renames.last_text)
-        has_renames = f"{_LAST_STEP} = ${1 + len(arguments)}"
-    statement = _statement(template, has_schema, has_renames, 1 + len(arguments), COUNT_DELETED if is_counted else "0")
-    (row,) = await connection.fetch(statement, tenant, *arguments, authors)
-    xid, created_at, epoch, taken, newest, id_offset, has_times, deleted, are_renames_same, _ = row
-    # No row was inserted, so one of the checks has failed.
-    if xid is None:
-        ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=newest)
-        if not are_renames_same:
+
+    tenant: str
+    rows: NetChange = _NO_ROWS
+    schema: RequiredSchema | None = None
+    renames: RenameLog | None = None
+    authors: str | None = None
+    row_authors: Sequence[Author] = ()
+
+    def arguments(
+        self, attempt: str | None, locks: Locks | None = None, *, begin_by: float = inf, commit_by: float = inf
+    ) -> Sequence[object]:
+        """Return the arguments of ``WRITE``.
+
+        Args:
+            locks: Those to try, if the call is a transaction of its own.
+            begin_by: The server's Unix time before which it must hold its locks.
+            commit_by: The server's Unix time before which it must have reached its commit.
+        """
+        rows = self.rows
+        # An author's text is stored as well as it can be, since it must not fail the write.
+        row_authors = array_literal(zip(*map(stored_author, self.row_authors), strict=True))
+        return (
+            self.tenant,
+            *(locks or (None, None)),
+            attempt,
+            (rows.valid_from, min(rows.valid_until, begin_by), commit_by),
+            self.schema and self.schema.version,
+            None if self.renames is None else self.renames.last_text,
+            self.authors,
+            row_authors.encode(errors="replace").decode() if self.row_authors else None,
+            *rows.arguments(),
+        )
+
+    def record_in(self, result: asyncpg.Record, attempt: str) -> TransactionRecord:
+        """Return the record for the result of ``WRITE``.
+
+        Raises as ``ensure_counter``, NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema,
+        RenamesChanged if it has another log, and CallRefused.
+        """
+        refusal, created_at, xid, epoch, taken, id_offset, has_times, deleted, has_listeners = result
+        if refusal == "counter":
+            ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=xid)
+        if refusal == "renames":
             raise RenamesChanged
-        assert schema is not None, "there is no other precondition"
-        raise schema.not_found(tenant)
-    snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
-    return TransactionRecord(tenant, xid, created_at, snapshot, has_times, deleted, id_offset)
+        if refusal == "schema" and self.schema:
+            raise self.schema.not_found(self.tenant)
+        if refusal:
+            raise CallRefused(needs_exclusive_locks=refusal == "times")
+        snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
+        return TransactionRecord(
+            self.tenant, attempt, xid, created_at, snapshot, has_times, deleted or (), id_offset, has_listeners
+        )
+
+
+def new_attempt() -> str:
+    """Return a number that no other transaction has. It begins with the time, so that its index grows at one end."""
+    return f"{time_ns():016x}{random.getrandbits(64):016x}"
+
+
+async def record_transaction(connection: asyncpg.Connection, call: WriteCall) -> TransactionRecord:
+    """Give an open transaction that holds its locks its id and its row, and change rows.
+
+    Raises as ``WriteCall.record_in``.
+    """
+    attempt = new_attempt()
+    (result,) = await connection.fetch(WRITE, *call.arguments(attempt))
+    return call.record_in(result, attempt)
+
+
+async def change_rows(connection: asyncpg.Connection, record: TransactionRecord, rows: NetChange) -> TransactionRecord:
+    """Change any number of rows in a recorded transaction, and return its record with the deleted items."""
+    deleted = [*record.deleted]
+    for part in rows.parts():
+        (result,) = await connection.fetch(WRITE, *WriteCall(record.tenant, part).arguments(None))
+        deleted += result["deleted"] or ()
+    return record._replace(deleted=deleted)
 
 
 async def finish_long(connection: asyncpg.Connection, record: TransactionRecord) -> TransactionRecord:
@@ -131,16 +189,3 @@ async def finish_long(connection: asyncpg.Connection, record: TransactionRecord)
     await connection.execute(_RECORD_HISTORY_NOW)
     await connection.execute(_RECORD_TYPES, record.tenant, record.id)
     return record._replace(created_at=await connection.fetchval(_DATE_AGAIN, record.tenant, record.id))
-
-
-@lru_cache(256)
-def _statement(template: str, has_schema: str, has_renames: str, last_parameter: int, deleted: str) -> str:
-    change = template.format(guard="EXISTS (SELECT FROM recorded)")
-    return _RECORD.format(
-        horizon=HORIZON,
-        deleted=deleted,
-        authors=last_parameter + 1,
-        has_schema=has_schema,
-        has_renames=has_renames,
-        change=change and f", changed AS ({change})",
-    )

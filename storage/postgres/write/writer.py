@@ -1,16 +1,15 @@
 """Runs write transactions: each is applied once or not at all, and repeated only if it is known not to be applied.
 
-COMMIT is sent only once the transaction's id is known here, so that a lost answer can be resolved.
 An attempt ends in one of these ways:
 
-- It fails before COMMIT, or the server refuses the commit: nothing of it will ever be visible. It is tried again after
-  a conflict, and once if the connection turned out to be dead.
+- It fails before its commit, or the server refuses the commit: nothing of it will ever be visible. It is tried again
+  after a conflict, and once if the connection turned out to be dead.
 - The server acknowledges the commit: it is durable.
-- The connection is lost during the commit. Then the present writer is asked for the result. Each transaction leaves a
-  row with its id and the time it was made. No other transaction has both, not even one that got the same id after a
-  crash or a failover. If the row is there, and a later commit is acknowledged, it is durable. If it is missing, and no
-  transaction of this id is in progress, it was never committed, and is tried again.
+- The connection is lost during the commit. Then the present writer is asked for the result (``outcomes.py``), and a
+  transaction that was not committed is tried again.
 - The server does not acknowledge the commit, or cannot tell, in the time of a statement: OutcomeUnknown.
+
+A *lone call* of ``ringward.write`` is a whole transaction, so all of it counts as the commit.
 """
 
 from __future__ import annotations
@@ -21,7 +20,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from itertools import count
-from typing import TypeVar
+from math import inf
+from typing import NamedTuple, TypeVar
 
 import asyncpg
 
@@ -30,26 +30,26 @@ from ringward.model.errors import AuthzError, ErrorCode, OutcomeUnknown, Storage
 from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.snapshot import Snapshot
 from ringward.storage.postgres.errors import is_lost_connection, table_with_taken_id
-from ringward.storage.postgres.horizon import HORIZON
-from ringward.storage.postgres.pool.connection import CONNECTION_LOST, outcome_unknown
+from ringward.storage.postgres.pool.connection import CONNECTION_LOST, PooledConnection, commit, outcome_unknown
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write.authors import author_statement
-from ringward.storage.postgres.write.locks import (
-    NO_LOCKS,
-    Locks,
-)
+from ringward.storage.postgres.write.locks import NO_LOCKS, Locks
+from ringward.storage.postgres.write.outcomes import SETTLING, settle
 from ringward.storage.postgres.write.permits import TransactionKind, Work, WritePermits
-from ringward.storage.postgres.write.transaction_record import TransactionRecord, record_transaction
+from ringward.storage.postgres.write.server_clock import ServerClock
+from ringward.storage.postgres.write.transaction_record import (
+    WRITE,
+    CallRefused,
+    TransactionRecord,
+    WriteCall,
+    new_attempt,
+    record_transaction,
+)
 
 T = TypeVar("T")
 
-# ``pg_xact_status`` fails for an id that this server has not given yet, hence the comparison with our own. A snapshot
-# can't be used instead: it does not list the newest ids in progress, which are above its xmax.
-_IS_IN_PROGRESS = "SELECT CASE WHEN $1 < pg_current_xact_id() THEN pg_xact_status($1) = 'in progress' END"
-# The lock makes the next commit wait for the standby, which proves that the standby has the row.
-_FIND_RECORD = "SELECT id FROM ringward.transactions WHERE tenant = $1 AND id = $2 AND created_at = $3 FOR KEY SHARE"
-_IS_COLLECTED = f"SELECT $1 < pg_snapshot_xmax(snapshot) FROM {HORIZON}"  # noqa: S608 - a constant
+_MAX_DELAY_S = 0.5  # for a lone call to reach the server; it cannot be taken back if its caller gives up meanwhile
 _CONFLICTS = (asyncpg.TransactionRollbackError, asyncpg.UniqueViolationError)  # the former include deadlocks
 _BACKOFF = Backoff(0.02, 0.64, jitter=(0.5, 1.5))
 # Allocates new pages and frees them, so it fails if the disk is full.
@@ -61,11 +61,19 @@ ROLLBACK TO SAVEPOINT trial
 """
 
 
+class LoneCall(NamedTuple):
+    """A call that is a transaction of its own, and within how many seconds it must hold its locks and commit."""
+
+    call: WriteCall
+    begin_within_s: float
+    commit_within_s: float
+
+
 class PostgresWriter:
     """Runs transactions on the writer.
 
     Args:
-        announce: Called with the tenant of each recorded transaction, after its commit.
+        announce: Called after the commit of each recorded transaction, with its tenant and ``has_listeners``.
         pause: Sleeps between retries; tests replace it.
         chance: Returns a random number from 0 to 1 for the jitter; tests replace it.
     """
@@ -75,7 +83,7 @@ class PostgresWriter:
         pool: Pool,
         settings: PostgresSettings,
         *,
-        announce: Callable[[str], object],
+        announce: Callable[[str, bool], object],
         pause: Callable[[float], Awaitable[None]] = asyncio.sleep,
         chance: Callable[[], float] = random.random,
     ) -> None:
@@ -83,6 +91,7 @@ class PostgresWriter:
         self._patience_s = settings.statement_timeout_s
         self._max_retries = settings.max_retries
         self._has_met_full_disk = False
+        self._clock = ServerClock()
         self._announce = announce
         self._pause = pause
         self._chance = chance
@@ -97,7 +106,7 @@ class PostgresWriter:
         """
 
         async def record_and_work(connection: asyncpg.Connection) -> TransactionRecord:
-            record = await record_transaction(connection, tenant)
+            record = await record_transaction(connection, WriteCall(tenant))
             await work(connection)
             return record
 
@@ -107,7 +116,35 @@ class PostgresWriter:
     async def commit_recorded(self, kind: TransactionKind, work: Work[TransactionRecord]) -> TransactionRecord:
         """Commit as ``commit`` does, with work that records the transaction itself."""
         record = await self._with_retries(lambda: self._attempt_recorded(kind, work))
-        self._announce(record.tenant)
+        self._clock.note(record.created_at.timestamp())
+        self._announce(record.tenant, record.has_listeners)
+        return record
+
+    async def commit_call(self, locks: Locks, prepare: Callable[[float], LoneCall]) -> TransactionRecord:
+        """Commit a lone call, if its locks are free.
+
+        Raises as ``commit`` and ``WriteCall.record_in``. Raises CallRefused if the server has refused or rolled back
+        the call for any other reason: an open transaction then waits, retries, or reports the fault.
+
+        Args:
+            prepare: Called with the server's time once there is a connection.
+        """
+        attempt = new_attempt()
+        sent_at = self._clock.now()
+        if sent_at == -inf:
+            raise CallRefused
+        try:
+            record = await self.permits.run_alone(partial(self._send, locks=locks, attempt=attempt, prepare=prepare))
+        except OutcomeUnknown as unknown:
+            # Only a lost connection leaves a cause. After a timeout or a warning, the outcome stays unknown.
+            if unknown.__cause__ is None:
+                raise
+            if (found := await self._settle(attempt, sent_at)) is None:
+                raise CallRefused from unknown
+            record = found
+        if isinstance(record, Exception):
+            raise record
+        self._announce(record.tenant, record.has_listeners)
         return record
 
     async def run(self, work: Work[T], locks: Locks = NO_LOCKS, *, author: Author = UNKNOWN_AUTHOR) -> T:
@@ -145,27 +182,47 @@ class PostgresWriter:
             # Only a lost connection leaves a cause. After a timeout or a warning, the outcome stays unknown.
             if lost is None or record is None:
                 raise
-            if not await self._is_applied(record):
+            if await self._settle(record.attempt, record.created_at.timestamp()) is None:
                 # The lost connection as the cause makes ``_with_retries`` try again.
                 raise Unavailable(
                     "the connection was lost before the write was committed", ErrorCode.DATASTORE
                 ) from lost
         return record
 
-    async def _is_applied(self, record: TransactionRecord) -> bool:
-        """Return whether a transaction was committed, after its connection was lost during COMMIT.
+    async def _send(
+        self, connection: PooledConnection, *, locks: Locks, attempt: str, prepare: Callable[[float], LoneCall]
+    ) -> TransactionRecord | Exception:
+        """Run a lone call, and return its record, or its refusal: raising that would cost the pool a ROLLBACK."""
+        if connection.begin:  # its statements need a transaction with our settings
+            return CallRefused()
+        # Read before the call's own clocks, so that its limits are never late.
+        now = self._clock.now()
+        call, begin_within_s, commit_within_s = prepare(now)
+        begin_by = now + min(begin_within_s, _MAX_DELAY_S)
+        arguments = call.arguments(attempt, locks, begin_by=begin_by, commit_by=now + commit_within_s)
+        try:
+            (result,) = await commit(connection, WRITE, *arguments, patience_s=self._patience_s)
+        except asyncpg.PostgresError as error:
+            return CallRefused(needs_exclusive_locks=isinstance(error, (*_CONFLICTS, asyncpg.LockNotAvailableError)))
+        if result["at"]:
+            self._clock.note(result["at"].timestamp())
+        try:
+            return call.record_in(result, attempt)
+        except (AuthzError, CallRefused) as refusal:
+            return refusal
+
+    async def _settle(self, attempt: str, sent_at: float) -> TransactionRecord | None:
+        """Return as ``settle`` does, after a connection was lost during the commit.
 
         Raises OutcomeUnknown if that cannot be found out within ``statement_timeout_s``.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(self._patience_s):
-                for attempt in count(1):
+                for tries in count(1):
                     # Keep trying after errors: the server may be restarting, or another one taking over.
                     with suppress(AuthzError):
-                        is_applied = await self.permits.run(TransactionKind(), partial(_outcome_of, record))
-                        if is_applied is not None:
-                            return is_applied
-                    await self._back_off(attempt)
+                        return await self.permits.run(SETTLING, partial(settle, attempt=attempt, sent_at=sent_at))
+                    await self._back_off(tries)
         raise outcome_unknown(CONNECTION_LOST)
 
     async def _with_retries(self, attempt: Callable[[], Awaitable[T]]) -> T:
@@ -193,18 +250,6 @@ class PostgresWriter:
     async def _back_off(self, attempts: int) -> None:
         """Sleep before a retry, with exponential backoff and jitter, so that two writers do not conflict again."""
         await self._pause(_BACKOFF.pause_s(attempts, self._chance))
-
-
-async def _outcome_of(record: TransactionRecord, connection: asyncpg.Connection) -> bool | None:
-    """Return True if a transaction is committed, False if it never will be, None if that is not known now."""
-    # The order matters: each statement sees what was committed before it began. Looking for the row first could miss a
-    # commit that ends between the two.
-    if await connection.fetchval(_IS_IN_PROGRESS, record.id):
-        return None
-    if await connection.fetchval(_FIND_RECORD, record.tenant, record.id, record.created_at):
-        return True
-    # A missing row proves a rollback only if garbage collection cannot have removed it.
-    return None if await connection.fetchval(_IS_COLLECTED, record.id) else False
 
 
 async def _try_disk(connection: asyncpg.Connection) -> None:
