@@ -1,6 +1,7 @@
 """Reads and maintains the history of changes, with SQL and rules that both stores share.
 
-Triggers of the database fill the table, with one *entry* for each changed item (docs/adr/0019).
+Triggers of the database fill the table, with one *entry* for each changed item (docs/adr/0019). On PostgreSQL
+an added relationship may hold its entry itself until it is deleted; see ``storage/postgres/write/row_entries.py``.
 
     entries.py     the columns of the table, and the entries that they stand for
     pages.py       searches entries, a page at a time

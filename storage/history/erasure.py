@@ -12,6 +12,9 @@ subject, so every release removes it together with the subject's other entries.
 
 A relationship of the subject may stay stored, such as a ban. Its newest entry is hidden instead of removed, or an undo
 would take a later change of its times for its creation, and delete it.
+
+On PostgreSQL a live row may hold its own entry, which moves to the table when the row expires. So those entries are
+redacted before the table's, and none can slip between the two passes.
 """
 # ruff: noqa: S608 - names in statements are constants
 
@@ -26,9 +29,9 @@ from ringward.model.erasure import Erasure, ErasureTrace, PastErasure, RowShape,
 from ringward.model.history import RENAME_CALLER, Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
-from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND, time_in
+from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND, time_in, time_of
 from ringward.storage.history.retention import IS_MARK, removable_rows
-from ringward.storage.history.scans import Sql, SqlRunner, windows
+from ringward.storage.history.scans import Sql, SqlRunner, Windows, windows
 from ringward.storage.tables import TUPLES
 
 # With DISTINCT in the same SELECT, SQLite would read all of the tenant's entries, in the order of the index by entity.
@@ -49,6 +52,9 @@ _IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({
     SELECT 1 FROM ringward.history AS newer
     WHERE {_SAME_ROW} AND (newer.changed_at, newer.id) > (history.changed_at, history.id)
 ) ELSE false END"""
+_AUTHOR = ("caller", "request_id", "reason")
+_SET_AUTHOR = "caller = {0}, request_id = {1}, reason = {2}"
+_IDS = ("entity_id", "subject_id")
 _BOTH = ("entity", "subject")
 _SIDES = {"tuples": _BOTH, "schedule": _BOTH, "attributes": ("entity",)}
 _NO_TENANT = "'(erasure)'"  # no tenant's id has parentheses
@@ -131,6 +137,8 @@ class SubjectEraser:
         Args:
             set_number: SQL that assigns the deletion, as ``$2``, to a row of ``deletions_of_tenants``.
         """
+        if self._runner.release_entry:
+            await self._redact_rows()
         await self._redact_history()
         # A write with a lower number than the deletion may still be running. Wait for it, or the rows that it deletes
         # would be removed without having been recorded.
@@ -144,9 +152,9 @@ class SubjectEraser:
         self._report_ids()
         await self._report_definitions()
 
-    async def _execute(self, statement: Sql) -> None:
+    async def _execute(self, statement: Sql, *, locking: str = "") -> None:
         if not self._erasure.is_dry_run:
-            await self._runner.execute(statement)
+            await self._runner.execute(statement, locking=locking)
 
     def _rows_of(self, side: str) -> Sql:
         return self._of_tenant.then(f"AND {side}_type = {{0}} AND {side}_id = {{1}}", *self._mentions.subject)
@@ -169,11 +177,34 @@ class SubjectEraser:
             ),
         )
 
+    async def _redact_rows(self) -> None:
+        """Count the subject's entries in live rows, and redact the authors of the others.
+
+        These entries are writes without times, which leave no trace.
+        """
+        columns = ", ".join(("id", *TUPLES.columns, *_AUTHOR))
+        # The bound leaves out the rows without an entry, also those that have expired before they are redacted.
+        by_time = windows(self._runner, "tuples", self._tenant, by=["written_at"], after=[time_of(0)])
+        async for window, rows in self._candidates("tuples", columns, [*_AUTHOR, *_IDS], within=by_time):
+            alike: dict[Author, list[int]] = defaultdict(list)
+            for id_, *key, caller, request_id, reason in rows:
+                if self._is_own(key):
+                    self._report.history_entries += 1
+                else:
+                    alike[Author(caller, request_id, reason)].append(id_)
+            for stored, ids in alike.items():
+                if redacted := self._redacted(stored, None, count=len(ids)):
+                    update = window.then(f"AND id IN ({_listed(ids)})").after(
+                        f"UPDATE ringward.tuples SET {_SET_AUTHOR} WHERE", *redacted[0][:3]
+                    )
+                    # Without the lock, it could deadlock with a write that deletes several of these rows.
+                    await self._execute(update, locking=self._tenant)
+
     async def _redact_history(self) -> None:
         """Count and trace the subject's entries, and redact the authors and attribute values of the others."""
-        texts = ("caller", "request_id", "reason", "value")
-        columns = ", ".join(("id", *TUPLES.columns, "kind", *texts, "changed_at", "is_deletion", IS_HIDDEN))
-        async for window, rows in self._candidates("entries", columns, [*texts, "entity_id", "subject_id"]):
+        texts = (*_AUTHOR, "value")
+        columns = ("id", *TUPLES.columns, "kind", *texts, "changed_at", self._runner.deletion_column, IS_HIDDEN)
+        async for window, rows in self._candidates("history", ", ".join(columns), [*texts, *_IDS]):
             # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
             for id_, *row, changed_at, is_deletion, is_hidden in rows:
@@ -189,20 +220,26 @@ class SubjectEraser:
                     self._trace.add((key[0], key[2]), time=time_in(changed_at), request_id=request_id)
             for (kind, *names, text), ids in alike.items():
                 value = json.loads(text) if kind == ItemKind.ATTRIBUTE else None
-                author = self._mentions.redact_author(Author(*names))
-                redacted = self._mentions.redact(value)
-                self._report.similar["callers in the history"] += len(ids) * self._mentions.resembles(author.caller)
-                if self._mentions.resembles([author.request_id, author.reason, redacted]):
-                    self._report.similar["reasons, request ids and values in the history"] += len(ids)
-                if author != Author(*names) or redacted != value:
-                    new_text = text if redacted == value else json.dumps(redacted)
+                if redacted := self._redacted(Author(*names), value, count=len(ids)):
+                    author, new_value = redacted
                     update = window.then(f"AND id IN ({_listed(ids)})").after(
-                        "UPDATE ringward.history SET caller = {0}, request_id = {1}, reason = {2}, value = {3} WHERE",
+                        f"UPDATE ringward.history SET {_SET_AUTHOR}, value = {{3}} WHERE",
                         *author[:3],
-                        new_text,
+                        text if new_value == value else json.dumps(new_value),
                     )
                     await self._execute(update)
-                    self._report.redacted += len(ids)
+
+    def _redacted(self, stored: Author, value: object, *, count: int) -> tuple[Author, object] | None:
+        """Report ``count`` entries of others, and return their author and value redacted; None if both stay."""
+        author = self._mentions.redact_author(stored)
+        redacted = self._mentions.redact(value)
+        self._report.similar["callers in the history"] += count * self._mentions.resembles(author.caller)
+        if self._mentions.resembles([author.request_id, author.reason, redacted]):
+            self._report.similar["reasons, request ids and values in the history"] += count
+        if (author, redacted) == (stored, value):
+            return None
+        self._report.redacted += count
+        return author, redacted
 
     async def _removals_of_values(self) -> Sequence[Sql]:
         """Return statements that remove other entities' deleted values that mention the subject; report live ones."""
@@ -260,7 +297,13 @@ class SubjectEraser:
         is_newest_of_stored = _IS_NEWEST_OF_STORED.format(removable_rows(self._runner))
         remove = f"DELETE FROM ringward.history WHERE NOT {is_newest_of_stored} AND"
         hide = f"UPDATE ringward.history SET {HIDE} WHERE"
-        entries = [self._rows_of(side).after(statement) for statement in (remove, hide) for side in _BOTH]
+        statements = [remove, hide]
+        if self._runner.release_entry:
+            # A test of ``written_at`` would offer the planner the index by time, which has the whole tenant.
+            statements.insert(
+                0, f"UPDATE ringward.tuples SET {self._runner.release_entry} WHERE caller IS NOT NULL AND"
+            )
+        entries = [self._rows_of(side).after(statement) for statement in statements for side in _BOTH]
         # Rows are removed only together with a new horizon, which ``_horizon_and_entry`` sets if rows were counted.
         return [*removals, *entries] if self._report.rows else entries
 
@@ -308,11 +351,11 @@ class SubjectEraser:
         self._report.remaining.append(text)
 
     async def _candidates(
-        self, table: str, columns: str, searched: Sequence[str]
+        self, table: str, columns: str, searched: Sequence[str], *, within: Windows | None = None
     ) -> AsyncIterator[tuple[Sql, Sequence[Sequence[Any]]]]:
         """Yield each window of a table with the rows in it that may mention the subject."""
         contains = " OR ".join(map(self._runner.contains, searched))
-        async for window, _ in windows(self._runner, table, self._tenant):
+        async for window, _ in within or windows(self._runner, table, self._tenant):
             query = window.then(f"AND ({contains})", self._mentions.needle)
             yield window, await self._runner.fetch(query.after(f"SELECT {columns} FROM ringward.{table} WHERE"))
 

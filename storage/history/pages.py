@@ -3,13 +3,17 @@
 The three indexes, by tenant, by entity and by subject, each end with the time and the id, so a page is one backward
 scan from the position in its token. Conditions that the index does not cover are tested in windows of a limited number
 of rows. A page ends after some windows, even if it is empty.
+
+A page may merge several scans: one for each side of ``involving``, and on PostgreSQL those of the entries in live rows.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from ringward.model.history import HistoryEntry, HistoryFilter, ItemKind
@@ -50,34 +54,124 @@ class HistoryTable(Protocol):
     async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
         """Return the rows of a statement with the parameters ``$1``, ``$2`` …; times are datetimes both ways.
 
-        The first column of every statement is a time.
+        The first column of every statement of ``HistoryScan`` is a time.
         """
 
 
-class _ScannedRows(NamedTuple):
-    """The result of scanning one index.
+class Window(NamedTuple):
+    """The rows that a scan examines next.
 
     Attributes:
-        rows: Newest first.
-        rest: Where the scan would continue, inclusive; None at its end.
+        source: The SQL that follows FROM.
+        end: The last position; None if the window reaches the end of the scan.
     """
 
-    rows: Sequence[Sequence[Any]]
-    rest: HistoryPosition | None
+    source: str
+    end: HistoryPosition | None
 
 
-async def read_history(table: HistoryTable, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
-    """See HistoryStore."""
+Turn = Callable[[], Awaitable[Window | None]]
+"""Finds the next window of a scan; None if there is none that way."""
+
+
+class HistoryScan:
+    """Scans one index backwards for up to ``limit`` rows that match a filter without ``involving``.
+
+    Statements have the parameters ``$1`` and ``$2`` for the first position of a window, ``$3`` and ``$4`` for its last,
+    and then the ``_places`` of the columns.
+
+    Attributes:
+        rows: Those found so far, newest first.
+        rest: Where the scan continues, inclusive; None at its end.
+    """
+
+    def __init__(
+        self, table: HistoryTable, tenant: str, where: HistoryFilter, *, start: HistoryPosition, limit: int
+    ) -> None:
+        self._table = table
+        self._limit = limit
+        self._end = HistoryPosition(_bounded(where.since or time_of(0)), 0)
+        wanted = {name: value for name in (*TUPLES.columns, "caller", "request_id") if (value := getattr(where, name))}
+        if where.kinds and not where.kinds & _DATA_KINDS:
+            wanted = {"entity_type": "", "entity_id": "", **wanted}  # only data has an entity
+        self._equal = {"tenant": tenant, **wanted}
+        self._places = {column: f"${number}" for number, column in enumerate(self._equal, 5)}
+        self._tests = [f"{KIND} IN ({', '.join(f'{kind:d}' for kind in sorted(where.kinds))})"] if where.kinds else []
+        if where.relation:
+            self._tests.append(f"kind <= {ItemKind.ATTRIBUTE:d}")  # the column also holds versions and bundle names
+        if where.is_deletion is not None:
+            self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
+        self._turns = deque(self._plan())
+        self._window: Window | None = None
+        self.rows: list[Sequence[Any]] = []
+        self.rest = None if any("\0" in value for value in self._equal.values()) else start  # no stored text has NUL
+
+    async def advance(self) -> bool:
+        """Read on from ``rest``; return False instead if the scan has used up its windows."""
+        assert self.rest is not None
+        while self._window is None:
+            if not self._turns:
+                return False
+            self._window = await self._turns.popleft()()
+        source, end = self._window
+        wanted = min(self._limit - len(self.rows), self._table.max_rows)
+        statement = _select(COLUMNS, source, self._equal, (*self._tests, f"NOT {IS_HIDDEN}"))
+        arguments = (*self.rest, *(end or self._end), *self._equal.values(), wanted)
+        part = await self._table.fetch(f"{statement} LIMIT ${len(arguments)}", arguments)
+        self.rows += part
+        if len(part) == wanted:
+            self.rest = _before(HistoryPosition(*part[-1][:2]))
+        else:
+            self.rest = _before(end) if end else None
+            self._window = None
+        return True
+
+    def _plan(self) -> Sequence[Turn]:
+        return [partial(self._in_order, size) for size in self._window_sizes()]
+
+    def _window_sizes(self) -> Sequence[int]:
+        max_scanned = min(self._limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS)
+        full = self._table.window_rows
+        # The first window is short. Where most rows match, finding the end of a full one costs more than the page.
+        return [min(self._limit, full), *[full] * max(1, max_scanned // full)]
+
+    async def _in_order(self, size: int) -> Window:
+        """Return the window of the next ``size`` rows of the table."""
+        assert self.rest is not None
+        index, columns = _index_for(self._equal)
+        source = self._table.source(index)
+        key = {column: self._equal[column] for column in ("tenant", *columns)}
+        if key == self._equal and not self._tests:
+            return Window(source, None)  # every row matches
+        statement = _select("changed_at, id", source, key, ())
+        arguments = (*self.rest, *self._end, *key.values(), size - 1)
+        rows = await self._table.fetch(f"{statement} LIMIT 1 OFFSET ${len(arguments)}", arguments)
+        return Window(source, HistoryPosition(*rows[0]) if rows else None)
+
+
+async def read_history(
+    table: HistoryTable,
+    tenant: str,
+    where: HistoryFilter,
+    page: PageRequest,
+    *,
+    scan_types: Sequence[type[HistoryScan]] = (HistoryScan,),
+) -> Page[HistoryEntry]:
+    """See HistoryStore. If an entry can move from one type of scan to another, all must read the same state."""
     start = HistoryPosition(_bounded(where.until or datetime.max.replace(tzinfo=UTC)), _MAX_ID)
     if page.token:
         start = min(start, _position_in(page.token))
-    scans = [await _HistoryScan(table, tenant, part).run(start, page.size + 1) for part in _parts_of(where)]
-    # With ``involving`` there are two scans. The page is complete only down to where the shorter one stopped, so
-    # older rows of the other are left for the next page.
-    rest = max((scan.rest for scan in scans if scan.rest), default=None)
-    # Keyed by position, since both scans find an entry whose entity is also its subject.
-    rows = {(row[0], row[1]): row for scan in scans for row in scan.rows}
-    positions = sorted((position for position in rows if rest is None or position > rest), reverse=True)
+    limit = page.size + 1
+    scans = [each(table, tenant, part, start=start, limit=limit) for part in _parts_of(where) for each in scan_types]
+    # The page is complete only down to the scan that is furthest behind. Only that one reads on, so that no scan runs
+    # far beyond the page's end.
+    while True:
+        rest = max((scan.rest for scan in scans if scan.rest), default=None)
+        # Keyed by position, since the scans of both sides find an entry whose entity is also its subject.
+        rows = {(row[0], row[1]): row for scan in scans for row in scan.rows if not rest or (row[0], row[1]) > rest}
+        if rest is None or len(rows) >= limit or not await next(scan for scan in scans if scan.rest == rest).advance():
+            break
+    positions = sorted(rows, reverse=True)
     if len(positions) > page.size:
         rest = HistoryPosition(*positions[page.size])
     entries = [entry_of(tenant, rows[position]) for position in positions[: page.size]]
@@ -97,72 +191,18 @@ def _parts_of(where: HistoryFilter) -> Sequence[HistoryFilter]:
     return parts
 
 
-class _HistoryScan:
-    """Scans one index backwards for the rows that match a filter."""
+def _select(columns: str, source: str, equal: Mapping[str, str], tests: Sequence[str]) -> str:
+    conditions = " AND ".join([*(f"{column} = ${number}" for number, column in enumerate(equal, 5)), *tests])
+    return (
+        f"SELECT {columns} FROM {source}"  # noqa: S608 - names are constants
+        f" WHERE (changed_at, id) <= ($1, $2) AND (changed_at, id) >= ($3, $4) AND {conditions}"
+        " ORDER BY changed_at DESC, id DESC"
+    )
 
-    def __init__(self, table: HistoryTable, tenant: str, where: HistoryFilter) -> None:
-        self._table = table
-        self._end = HistoryPosition(_bounded(where.since or time_of(0)), 0)
-        wanted = {name: value for name in (*TUPLES.columns, "caller", "request_id") if (value := getattr(where, name))}
-        if where.kinds and not where.kinds & _DATA_KINDS:
-            wanted = {"entity_type": "", "entity_id": "", **wanted}  # only data has an entity
-        index, key = _index_for(wanted)
-        self._source = table.source(index)
-        self._key = {"tenant": tenant, **{column: wanted.pop(column) for column in key}}
-        self._others = wanted
-        self._tests = [f"{KIND} IN ({', '.join(f'{kind:d}' for kind in sorted(where.kinds))})"] if where.kinds else []
-        if where.relation:
-            self._tests.append(f"kind <= {ItemKind.ATTRIBUTE:d}")  # the column also holds versions and bundle names
-        if where.is_deletion is not None:
-            self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
 
-    async def run(self, start: HistoryPosition, limit: int) -> _ScannedRows:
-        """Return up to ``limit`` rows from a position on."""
-        rows: list[Sequence[Any]] = []
-        if any("\0" in value for value in (*self._key.values(), *self._others.values())):
-            return _ScannedRows(rows, None)  # no stored text has NUL
-        max_scanned = min(limit * _SCANNED_ROWS_PER_ENTRY, _MAX_SCANNED_ROWS)
-        full = self._table.window_rows
-        # The first window is short. Where most rows match, finding the end of a full one costs more than the page.
-        windows = [min(limit, full), *[full] * max(1, max_scanned // full)]
-        for size in windows:
-            end = await self._window_end(start, size)
-            while True:
-                wanted = min(limit - len(rows), self._table.max_rows)
-                part = await self._matches(start, end or self._end, wanted)
-                rows += part
-                if len(part) < wanted:
-                    break
-                start = HistoryPosition(part[-1][0], part[-1][1] - 1)
-                if len(rows) == limit:
-                    return _ScannedRows(rows, start)
-            if end is None:
-                return _ScannedRows(rows, None)
-            start = HistoryPosition(end.time, end.id - 1)
-        return _ScannedRows(rows, start)
-
-    async def _window_end(self, start: HistoryPosition, size: int) -> HistoryPosition | None:
-        """Return the last position of ``size`` rows from ``start`` on; None if they reach the end of the scan."""
-        if not self._others and not self._tests:
-            return None  # every row matches
-        statement = self._select("changed_at, id", self._key, ())
-        arguments = (*start, *self._end, *self._key.values(), size - 1)
-        rows = await self._table.fetch(f"{statement} LIMIT 1 OFFSET ${len(arguments)}", arguments)
-        return HistoryPosition(*rows[0]) if rows else None
-
-    async def _matches(self, start: HistoryPosition, end: HistoryPosition, limit: int) -> Sequence[Sequence[Any]]:
-        equal = {**self._key, **self._others}
-        tests = (*self._tests, f"NOT {IS_HIDDEN}")
-        statement = f"{self._select(COLUMNS, equal, tests)} LIMIT ${5 + len(equal)}"
-        return await self._table.fetch(statement, (*start, *end, *equal.values(), limit))
-
-    def _select(self, columns: str, equal: Mapping[str, str], tests: Sequence[str]) -> str:
-        conditions = " AND ".join([*(f"{column} = ${number}" for number, column in enumerate(equal, 5)), *tests])
-        return (
-            f"SELECT {columns} FROM {self._source}"  # noqa: S608 - names are constants
-            f" WHERE (changed_at, id) <= ($1, $2) AND (changed_at, id) >= ($3, $4) AND {conditions}"
-            " ORDER BY changed_at DESC, id DESC"
-        )
+def _before(position: HistoryPosition) -> HistoryPosition:
+    time, id_ = position
+    return HistoryPosition(time, id_ - 1) if id_ else HistoryPosition(time - timedelta(microseconds=1), _MAX_ID)
 
 
 def _index_for(wanted: Mapping[str, str]) -> tuple[str, Sequence[str]]:

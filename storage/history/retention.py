@@ -67,6 +67,9 @@ _OF_WATERMARK = f"tenant = '{WATERMARK_TENANT}'"
 WATERMARK = f"SELECT max(value) FROM ringward.history WHERE {_OF_WATERMARK}"
 """SQL for the value that ``watermark_of`` takes."""
 
+LAST_TRUNCATION = "SELECT max(changed_at) FROM ringward.history WHERE tenant = '(truncation)'"
+"""SQL for when TRUNCATE has emptied the table, and left only the entries in live rows (migration 15); null if never."""
+
 
 class OldEntries(Protocol):
     """Finds and removes the old entries of one store. Times are microseconds since 1970."""
@@ -213,8 +216,9 @@ async def read_watermark(runner: SqlRunner) -> datetime | None:
 
 async def read_oldest_time(runner: SqlRunner, tenant: str) -> datetime | None:
     """See ``HistoryStore.oldest_time``."""
-    ((time,),) = await runner.fetch(Sql("SELECT min(changed_at) FROM ringward.entries WHERE tenant = $1", (tenant,)))
-    return None if time is None else time_in(time)
+    query = f"SELECT (SELECT min(changed_at) FROM ringward.entries WHERE tenant = $1), ({LAST_TRUNCATION})"
+    ((time, truncated_at),) = await runner.fetch(Sql(query, (tenant,)))
+    return None if time is None else max(time_in(time), time_in(truncated_at or time))
 
 
 def watermark_of(value: str | None) -> datetime | None:

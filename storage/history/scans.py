@@ -15,7 +15,6 @@ _KEYS: Mapping[str, Sequence[str]] = {  # what follows the tenant in a unique in
     "schedule": ("id",),
     "attributes": ("id",),
     "history": ("changed_at", "id"),
-    "entries": ("changed_at", "id"),
     "decisions": ("decided_at", "id"),
     "schemas": ("version",),
     "bundles": ("name",),
@@ -42,6 +41,9 @@ class Sql(NamedTuple):
         return Sql(f"{added.text} {self.text}", added.arguments)
 
 
+Windows = AsyncIterator[tuple[Sql, Sequence[object]]]
+
+
 class SqlRunner(Protocol):
     """Runs statements on the database of a store.
 
@@ -50,10 +52,13 @@ class SqlRunner(Protocol):
     Attributes:
         window_rows: How many rows one statement may scan.
         deletion_column: The name that the table ``history`` has for the column ``is_deletion`` of ``entries``.
+        release_entry: The assignments with which a row of ``tuples`` hands its entry over to ``history``; empty if rows
+            hold no entries.
     """
 
     window_rows: int
     deletion_column: str
+    release_entry: str
 
     def contains(self, column: str) -> str:
         """Return the condition that a column contains the lower-case ASCII text ``{0}``, in any case."""
@@ -73,15 +78,22 @@ class SqlRunner(Protocol):
 
 
 async def windows(
-    runner: SqlRunner, table: str, tenant: str, *, after: Sequence[object] = (), until: Sequence[object] = ()
-) -> AsyncIterator[tuple[Sql, Sequence[object]]]:
+    runner: SqlRunner,
+    table: str,
+    tenant: str,
+    *,
+    by: Sequence[str] = (),
+    after: Sequence[object] = (),
+    until: Sequence[object] = (),
+) -> Windows:
     """Yield conditions that divide a tenant's rows into windows, in the order of an index, each with its last key.
 
     Args:
+        by: The columns of another index than the table's unique one. A window has all rows with its last key.
         after: The key after which the scan begins, if given.
         until: The last key of the scan, if given.
     """
-    key = ", ".join(_KEYS[table])
+    key = ", ".join(by or _KEYS[table])
 
     # Each condition has at most one bound on each side: given two, an index scan may use the wider one.
     def between(*bounds: Sequence[object]) -> Sql:

@@ -6,6 +6,8 @@ one, or the one before. A change by another call settles the decision, so the se
 The history has no index by row, only by entity and by subject, and either may have far more entries than the row. So
 the search reads growing windows from both indexes in turn, and costs about twice as much as the shorter way. Rows are
 searched in *parts*, in which those with the same entity or subject share a window.
+
+On PostgreSQL a live row may hold one of its entries. Those are looked up by key, and join the window of their position.
 """
 
 from __future__ import annotations
@@ -79,24 +81,43 @@ class EntryWindow(NamedTuple):
 class UndoDecisions:
     """Collects the decisions about the rows of an undo.
 
-    For each part, a store calls ``add`` for each window of ``reads``, and then ``decide``.
+    For each part, a store calls ``begin``, then ``add`` for each window of ``reads``, and then ``decide``. If its live
+    rows hold entries, it calls ``add_from_rows`` before the windows, so that it can't miss one that moves to the table.
 
     Args:
         marks: The rows of ``erasure.MARKS``.
         time: The Unix time of the store.
+        truncated_at: The result of ``retention.LAST_TRUNCATION``. Earlier entries are ignored, since those that
+            followed them may be gone.
     """
 
-    def __init__(self, tenant: str, undo: Undo, *, marks: Iterable[Any], time: float) -> None:
+    def __init__(
+        self, tenant: str, undo: Undo, *, marks: Iterable[Any], time: float, truncated_at: datetime | None = None
+    ) -> None:
         self._tenant = tenant
         self._undo = undo
         self._erasures = [SubjectMentions(EntityRef(*mark)) for mark in marks]
         self._time = time
+        self._truncated_at = truncated_at
         self._decided: dict[RowKey, RowUndo | None] = dict.fromkeys(undo.first_entries)
         self._searches: dict[RowKey, _RowSearch] = {}
+        self._from_rows: dict[Sequence[str], Sequence[Any]] = {}
+
+    def begin(self, part: KeyPart) -> None:
+        """Start the searches of a part."""
+        self._searches = {key: self._search_for(key) for key in part.keys}
+
+    def relationships(self) -> Sequence[RelationTuple]:
+        """Return the keys that the relationships of the part have had."""
+        keys = (key for search in self._searches.values() for key in search.path.keys)
+        return [key for key in keys if isinstance(key, RelationTuple)]
+
+    def add_from_rows(self, rows: Iterable[Sequence[Any]]) -> None:
+        """Add the entries that the live rows of ``relationships`` hold, in the form of a window's rows."""
+        self._from_rows = {_key_of(row): row for row in rows}
 
     def reads(self, part: KeyPart) -> Iterator[Sequence[EntryWindow]]:
         """Yield windows of one side at a time, until all entries that a part needs were added."""
-        self._searches = {key: self._search_for(key) for key in part.keys}
         sides = cycle((part.side, OTHER_SIDE[part.side]))
         depth = _FIRST_DEPTH
         while keys := [key for key, search in self._searches.items() if not search.is_done]:
@@ -112,17 +133,21 @@ class UndoDecisions:
         for search in searches:
             for key in set(search.path.keys):
                 by_key[key].append(search)
-        end = None
-        for row in sorted(rows, key=itemgetter(0, 1), reverse=True):
+        end = next((HistoryPosition(row[0], row[1]) for row in rows if row[-1]), None)
+        from_rows = [self._from_rows[key] for key in by_key if key in self._from_rows]
+        for row in sorted([*rows, *from_rows], key=itemgetter(0, 1), reverse=True):
             position = HistoryPosition(row[0], row[1])
+            if end and position < end:
+                break
+            if self._truncated_at and position.time < self._truncated_at:
+                end = None
+                break
             found = _key_of(row)
             for search in by_key.get(found, ()):
                 # A shared window begins at its newest search, so it can have entries that another one has passed.
                 if not search.is_done and position < search.before and search.path.at(position.time) == found:
                     entry = entry_of(self._tenant, row[:-1])
                     search.add(entry, position, is_selected=entry.id in self._undo.selected)
-            if row[-1]:
-                end = position
         for search in searches:
             if end is None:
                 search.is_done = True

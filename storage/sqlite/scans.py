@@ -23,6 +23,7 @@ class SqliteRunner:
 
     window_rows = 1000  # about a millisecond
     deletion_column = "is_deletion"
+    release_entry = ""
 
     def __init__(self, reader: Reader, writer: SqliteWriter, committer: SqliteCommitter) -> None:
         self._reader = reader

@@ -57,6 +57,7 @@ def _steps(
 ) -> Iterator[None]:
     """Make the decisions, and yield after each window."""
     for part in parts:
+        decisions.begin(part)
         for windows in decisions.reads(part):
             for window in windows:
                 before = (microseconds_of(window.before.time), window.before.id)

@@ -13,7 +13,7 @@ from ringward.model.periods import Period
 from ringward.storage.base import Bundle, Changeset, RequiredSchema, RetentionReport, SchemaRecord, Tenant
 from ringward.storage.history import pages
 from ringward.storage.history.retention import Retention
-from ringward.storage.postgres.write.history import PostgresHistory
+from ringward.storage.postgres.write.history import PostgresTable
 from ringward.storage.reads import PageRequest, TupleFilter
 from ringward.storage.sqlite.history import SqliteHistory
 from ringward.storage.tokens import token_of
@@ -91,7 +91,7 @@ async def test_concurrent_writes_keep_their_authors(store):
 @pytest.mark.parametrize(("size", "window"), [(100, 1000), (1, 1000), (2, 1), (100, 2)])
 async def test_filters_select_the_same_whatever_the_pages_and_scan_limits(store, monkeypatch, size, window):
     monkeypatch.setattr(pages, "_MAX_SCANNED_ROWS", 2 * window)
-    for table in (PostgresHistory, SqliteHistory):
+    for table in (PostgresTable, SqliteHistory):
         monkeypatch.setattr(table, "window_rows", window)
         monkeypatch.setattr(table, "max_rows", window)
     a, b, c, d = rows = tuples(
@@ -223,7 +223,9 @@ async def test_later_passes_of_the_retention_skip_the_entries_that_were_kept(sto
 
 async def test_a_failed_retention_counts_what_it_removed_and_continues_there(store, monkeypatch):
     for tenant in "tu":
-        await write_to(store, tenant, [Changeset(tuples(*(f"doc:{number}#viewer@user:kept" for number in range(4))))])
+        # With an end, since the retention never meets the entries that plain rows hold themselves.
+        kept = tuples(*(f"doc:{number}#viewer@user:kept" for number in range(4)))
+        await write_to(store, tenant, [Changeset(kept, periods=dict.fromkeys(kept, Period(None, 2**33)))])
         await write_to(store, tenant, [Changeset(tuples("doc:1#viewer@user:1"))])
         await write_to(store, tenant, [Changeset(tuples_deleted=tuples("doc:1#viewer@user:1"))])
     monkeypatch.setattr(store.history._runner, "window_rows", 2)

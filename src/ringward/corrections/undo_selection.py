@@ -106,6 +106,9 @@ async def select(history: HistoryStore, tenant: str, where: HistoryFilter, linea
     Raises:
         LimitExceeded: There are more than ``MAX_CHANGES``.
     """
+    # Entries from before this time have outlasted a TRUNCATE, which may have removed later changes of their rows.
+    starts = filter(None, (where.since, await history.oldest_time(tenant)))
+    where = replace(where, since=max(starts, default=None))
     selection = SelectedChanges(lineage)
     token: str | None = ""
     while token is not None:

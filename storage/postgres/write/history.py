@@ -17,8 +17,9 @@ from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, time_of
 from ringward.storage.history.erasure import MARKS, add_mark, read_erasures, read_unfinished, remove_mark
-from ringward.storage.history.pages import read_history
+from ringward.storage.history.pages import HistoryScan, read_history
 from ringward.storage.history.retention import (
+    LAST_TRUNCATION,
     OLD_SCHEMA_ENTRIES,
     WATERMARK,
     WATERMARK_TENANT,
@@ -35,6 +36,7 @@ from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
 from ringward.storage.postgres.rename_fence import READ_RENAME_LOG
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
+from ringward.storage.postgres.write.row_entries import BY_INDEX_ORDER, RowScan, may_be_in_rows, read_row_entries
 from ringward.storage.reads import Page, PageRequest
 
 # Steps from each tenant's oldest row to the next tenant's, so that no index by time alone is needed.
@@ -68,7 +70,7 @@ FROM unnest($2::text[], $3::text[], $4::timestamptz[], $5::bigint[], $6::int[])
 CROSS JOIN LATERAL (
     SELECT *, row_number() OVER (ROWS UNBOUNDED PRECEDING) AS number FROM (
         SELECT * FROM ringward.entries
-        WHERE tenant = $1 AND {{side}}_type = wanted_type AND {{side}}_id >= wanted_id
+        WHERE NOT is_in_row AND tenant = $1 AND {{side}}_type = wanted_type AND {{side}}_id >= wanted_id
             AND ({{side}}_id, changed_at, id) < (wanted_id, before_time, before_id)
         ORDER BY {{side}}_id DESC, changed_at DESC, id DESC LIMIT size
     ) AS scanned
@@ -92,8 +94,12 @@ async def decide_undo(
     # Tested in the transaction, since a retry after a lost connection may run on another server.
     if await EpochReader().is_lost(connection.fetch, timeline, undo.planned_at):
         raise plan_lost()
-    decisions = UndoDecisions(tenant, undo, marks=await connection.fetch(MARKS, tenant), time=time)
+    marks = await connection.fetch(MARKS, tenant)
+    truncated_at = await connection.fetchval(LAST_TRUNCATION)
+    decisions = UndoDecisions(tenant, undo, marks=marks, time=time, truncated_at=truncated_at)
     for part in parts:
+        decisions.begin(part)
+        decisions.add_from_rows(await read_row_entries(connection, tenant, decisions.relationships()))
         for windows in decisions.reads(part):
             for window, rows in zip(windows, await _read_windows(connection, tenant, windows), strict=True):
                 decisions.add(window, rows)
@@ -115,31 +121,46 @@ async def _read_windows(
     return found
 
 
+class PostgresTable:
+    """Implements ``HistoryTable`` on a pool, or within the transaction of a connection."""
+
+    window_rows = 20_000  # about 10 ms of the server
+    max_rows = 1001  # the largest page of the API, which would otherwise be sorted twice
+
+    def __init__(self, database: Pool | asyncpg.Connection) -> None:
+        self._database = database
+
+    def source(self, index: str) -> str:  # noqa: ARG002 - the planner chooses
+        """See HistoryTable."""
+        return "(SELECT * FROM ringward.entries WHERE NOT is_in_row) AS history"
+
+    async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
+        """See HistoryTable."""
+        return [tuple(row) for row in await self._database.fetch(statement, *arguments)]
+
+
 class PostgresHistory:
-    """Implements ``HistoryStore``, ``HistoryTable`` and ``OldEntries`` on the writer.
+    """Implements ``HistoryStore`` and ``OldEntries`` on the writer.
 
     Raises as the methods of ``Pool``.
     """
-
-    window_rows = 20_000  # about 10 ms of the server
-    max_rows = 1000
 
     def __init__(self, pool: Pool, runner: SqlRunner) -> None:
         self._pool = pool
         self._runner = runner
         self._retention = Retention(self, runner)
 
-    def source(self, index: str) -> str:  # noqa: ARG002 - the planner chooses
-        """See HistoryTable."""
-        return "ringward.entries"
-
-    async def fetch(self, statement: str, arguments: Sequence[object]) -> Sequence[Sequence[Any]]:
-        """See HistoryTable."""
-        return [tuple(row) for row in await self._pool.fetch(statement, *arguments)]
-
     async def read(self, tenant: str, where: HistoryFilter, page: PageRequest) -> Page[HistoryEntry]:
         """See HistoryStore."""
-        return await read_history(self, tenant, where, page)
+        if not may_be_in_rows(where):
+            return await read_history(PostgresTable(self._pool), tenant, where, page)
+
+        # An entry moves to the table when its row expires, so both scans must see the same state.
+        async def read(connection: asyncpg.Connection) -> Page[HistoryEntry]:
+            await connection.execute(BY_INDEX_ORDER)
+            return await read_history(PostgresTable(connection), tenant, where, page, scan_types=(RowScan, HistoryScan))
+
+        return await self._pool.read_in_transaction(read)
 
     async def remove(self, retention_s: float, report: RetentionReport | None = None) -> int:
         """See HistoryStore; it stops early if another node is removing entries."""

@@ -9,10 +9,10 @@ import asyncpg
 
 from ringward.model.history import Author
 from ringward.storage.history.scans import Sql
+from ringward.storage.postgres.migrations.write_function import RELEASE_ENTRY
 from ringward.storage.postgres.pool.pools import Pool
-from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
+from ringward.storage.postgres.write.changes import FIND_BY_KEY, PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.locks import NO_LOCKS, locks_on_tenant
-from ringward.storage.postgres.write.schedule import WITH_TIMES
 from ringward.storage.postgres.write.writer import PostgresWriter
 
 
@@ -24,6 +24,7 @@ class PostgresRunner:
 
     window_rows = 5000
     deletion_column = "was_deleted"
+    release_entry = RELEASE_ENTRY
 
     def __init__(self, pool: Pool, writer: PostgresWriter) -> None:
         self._pool = pool
@@ -47,8 +48,7 @@ class PostgresRunner:
         counts: list[int] = []
 
         async def work(connection: asyncpg.Connection) -> None:
-            # Without this, the history's trigger would reject the transaction in a tenant with times.
-            await connection.execute(WITH_TIMES)
+            await connection.execute(FIND_BY_KEY)
             counts[:] = await _execute(connection, statements)
 
         await self._writer.commit(tenant, locks_on_tenant(tenant), work, author=author)

@@ -17,7 +17,7 @@ from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.postgres.write.history import PostgresHistory
+from ringward.storage.postgres.write.history import PostgresTable
 from ringward.storage.reads import PageRequest, TupleFilter
 from tests.support.store_examples import tuples
 from tests.support.store_reads import changes
@@ -52,7 +52,7 @@ async def little_work(connection):
 
 @pytest.mark.parametrize("analysed", ["never", "empty", "full"])
 async def test_a_write_and_a_page_cost_the_same_in_a_large_tenant(connection, analysed):
-    table = PostgresHistory(connection, runner=None)
+    table = PostgresTable(connection)
     filters = [
         HistoryFilter(),
         HistoryFilter(involving=("doc", "7")),
