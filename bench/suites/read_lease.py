@@ -63,7 +63,9 @@ _LEASE_PROBES = Schedule(0.3, callers=4)
 _MAX_LEASE_PROBES = 100
 
 # Whatever is not recognisably part of a write counts for the checks, so that a new statement cannot go unnoticed.
-_PART_OF_WRITE = r"^(BEGIN|COMMIT|SET LOCAL)|pg_advisory|pg_notify|NEW\.tenant|(INSERT INTO|UPDATE) ringward"
+_PART_OF_WRITE = (
+    r"^(BEGIN|COMMIT|SET LOCAL)|ringward\.write\(|pg_advisory|pg_notify|NEW\.tenant|(INSERT INTO|UPDATE) ringward"
+)
 _STATEMENTS = """
 SELECT sum(calls)::float8, sum(calls) FILTER (WHERE query !~ $1)::float8
 FROM pg_stat_statements WHERE query !~ 'pg_stat_statements'
