@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import suppress
+from dataclasses import replace
 from itertools import product
 from math import inf
 from random import Random
@@ -17,7 +18,6 @@ from ringward.storage import write_queue
 from ringward.storage.atomic import Precondition
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.reads import TupleFilter
-from ringward.storage.stripes import band_of
 from ringward.storage.write_queue import QueueLimits, WriteQueue
 from ringward.storage.write_set import WriteSet
 from tests.support.current_call import in_call
@@ -26,7 +26,9 @@ from tests.support.store_model import State
 
 
 def change_of(name, rows=1):
-    return AtomicChange(writes=[Changeset([RelationTuple("doc", name, "r", "user", str(n)) for n in range(rows)])])
+    """A name in upper case also deletes a row, and so needs exclusive locks."""
+    written = [RelationTuple("doc", name, "r", "user", str(n)) for n in range(rows)]
+    return AtomicChange(deletes=written[:1] if name.isupper() else (), writes=[Changeset(written)])
 
 
 class Store:
@@ -89,7 +91,13 @@ async def test_writes_that_arrive_during_a_commit_form_the_next_groups():
 
 @pytest.mark.parametrize(
     ("names", "rows", "at_once"),
-    [("abc", (1, 1, 1), 2), ("abc", (50, 1, 1), 1), ("abc", (1, 50, 1), 1), ("aab", (1, 1, 1), 1)],
+    [
+        ("ABC", (1, 1, 1), 2),
+        ("Abc", (50, 1, 1), 1),
+        ("aBc", (1, 50, 1), 1),
+        ("abc", (50, 50, 1), 2),
+        ("aab", (1, 1, 1), 1),
+    ],
 )
 async def test_two_small_groups_run_side_by_side_unless_their_locks_conflict(names, rows, at_once):
     store = Store(max_running=4)
@@ -100,24 +108,23 @@ async def test_two_small_groups_run_side_by_side_unless_their_locks_conflict(nam
     await store.step(9)
 
 
-async def test_the_next_group_starts_when_the_running_one_commits():
+@pytest.mark.parametrize(("preconditions", "attempts"), [((), 1), ([Precondition(TupleFilter(), must_exist=True)], 2)])
+async def test_only_a_group_with_preconditions_starts_while_the_one_it_waits_for_commits(preconditions, attempts):
     store = Store(max_running=4)
-    for name in "abc":
-        store.write(name, rows=50)
-        await store.step(0)
+    store.write("A", rows=50)
+    await store.step(0)
+    following = asyncio.create_task(store.queue.apply("t1", replace(change_of("b"), preconditions=preconditions)))
     await store.step(1)
     assert store.attempts == 1
     await store.step(1)
-    assert (store.attempts, store.committed) == (2, [])
-    await store.step(3)
-    assert store.committed == ["a", "bc"]
+    assert (store.attempts, store.committed) == (attempts, [])
+    await store.step(4)
+    assert await following == "b"
 
 
-async def test_large_writes_of_different_bands_run_side_by_side():
-    rows = [RelationTuple("doc", str(number), "r", "user", "1") for number in range(20_000)]
+async def test_large_writes_that_only_add_run_side_by_side():
     store = Store(max_running=4)
-    batches = [AtomicChange(writes=[Changeset([row for row in rows if band_of(row) == band])]) for band in range(5)]
-    writes = [asyncio.create_task(store.queue.apply("t1", batch)) for batch in batches]
+    writes = [store.write(name, rows=1000) for name in "abcde"]
     await store.step(0)
     assert store.attempts == 4
     await store.step(6)

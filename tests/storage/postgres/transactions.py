@@ -8,7 +8,8 @@ import asyncpg
 import pytest
 
 from ringward.storage.base import Changeset
-from ringward.storage.postgres.write import changes
+from ringward.storage.postgres.write.changes import NetChange
+from ringward.storage.postgres.write.transaction_record import WriteCall, change_rows, record_transaction
 
 
 @pytest.fixture
@@ -19,8 +20,11 @@ async def connection(database: str) -> AsyncIterator[asyncpg.Connection]:
 
 
 async def apply(connection: asyncpg.Connection, *changesets: Changeset) -> None:
+    """Apply changesets to the tenant t1 without locks, in the connection's transaction if it has one."""
+    rows = NetChange()
+    rows.include(0, (), changesets, 0.0)
     async with connection.transaction():
-        await changes.execute_changes(connection, "t1", changes.changeset_statements(changesets))
+        await change_rows(connection, await record_transaction(connection, WriteCall("t1")), rows)
 
 
 class SlowWriter:

@@ -14,9 +14,9 @@ from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write import changes
-from ringward.storage.postgres.write.filters import have_matches, read_matches
+from ringward.storage.postgres.write.filters import delete_matches, have_matches, read_matches
 from ringward.storage.postgres.write.locks import lock_statement
-from ringward.storage.postgres.write.transaction_record import record_transaction
+from ringward.storage.postgres.write.transaction_record import WriteCall, record_transaction
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
 from tests.support.writes import locks_on_keys, write_to
@@ -36,7 +36,7 @@ async def test_precondition_sees_a_plain_write_that_was_in_progress(connection, 
     try:
         async with connection.transaction():
             await connection.execute(lock_statement(locks_on_keys("t1", plain)))
-            await record_transaction(connection, "t1", change=next(changes.changeset_statements(plain)))
+            await apply(connection, *plain)
             applying = asyncio.create_task(store.apply("t1", change))
             while not (applying.done() or await connection.fetchval(_WAITERS)):  # noqa: ASYNC110 - no event for it
                 await asyncio.sleep(0.01)
@@ -55,12 +55,13 @@ async def test_filters_of_one_id_read_few_rows_with_and_without_statistics(conne
     for statistics in ("", "ANALYZE ringward.tuples;"):
         async with connection.transaction():
             await connection.execute(statistics + changes.PLAN_FOR_FILTERS)
+            record = await record_transaction(connection, WriteCall("t1"))
             before = await connection.fetchval(rows_read)
             assert all(await have_matches(connection, "t1", filters))
             assert len(await read_matches(connection, "t1", filters, limit=1000)) == len(filters)
             for where in filters:
                 assert await have_matches(connection, "t1", [where]) == [True]
-                await changes.execute_changes(connection, "t1", [changes.expiry_statement(where, rows[:10])])
+                await delete_matches(connection, record, [Deletion(where, rows[:10])])
             assert await connection.fetchval(rows_read) - before < 50
 
 
@@ -73,9 +74,9 @@ async def test_deletions_that_name_their_rows_wait_for_no_other_writer(connectio
         assert (await store.apply("t1", change)).deleted == 2
 
 
-async def test_deletions_of_single_attributes_share_a_statement(store):
+async def test_deletions_of_single_attributes_name_their_rows(store):
     written = [Attribute.parse(f"doc:{number}${name}|boolean:true") for number in range(3) for name in "ab"]
     await write_to(store, "t1", [Changeset([], written)])
     filters = [AttributeFilter("doc", [id_], ["a"]) for id_ in ("0", "1", "1", "absent", "\0")]
-    assert len([*changes.deletion_statements([Deletion(where) for where in filters])]) == 1
+    assert not changes.split_deletes(AtomicChange(deletes=filters)).filters
     assert (await store.apply("t1", AtomicChange(deletes=filters))).deleted == 2

@@ -1,39 +1,36 @@
-"""Tests the statement count, stored rows and index use of changesets."""
+"""Tests the size of calls, the stored rows and index use of changesets."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import contextmanager
 
 import asyncpg
 import pytest
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
+from ringward.storage.atomic import Deletion
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.changes import ensure_no_nul
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.postgres.write import changes, transaction_record
+from ringward.storage.postgres.write import filters, transaction_record
+from ringward.storage.postgres.write.changes import NetChange
 from ringward.storage.reads import AttributeFilter, TupleFilter
 from tests.storage.postgres.transactions import apply, connection
 from tests.support.patience import PATIENCE_S
 from tests.support.store_examples import attributes, tuples
-from tests.support.writes import write_to
 
 __all__ = ("connection",)
 
 _MANY = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(1000)]
 
 
-@contextmanager
-def watching(connection: asyncpg.Connection) -> Iterator[list[str]]:
-    """The first words of the statements run meanwhile."""
-    found: list[str] = []
-    with connection.query_logger(lambda query: found.append(" ".join(query.query.split()[:3]))):
-        yield found
+async def delete_matches(connection, tenant, *given):
+    async with connection.transaction():
+        record = await transaction_record.record_transaction(connection, transaction_record.WriteCall(tenant))
+        await filters.delete_matches(connection, record, map(Deletion, given))
 
 
 async def rows_of(connection: asyncpg.Connection, table: str) -> list[tuple[str, bool]]:
@@ -42,21 +39,17 @@ async def rows_of(connection: asyncpg.Connection, table: str) -> list[tuple[str,
     return [tuple(row) for row in rows]
 
 
-async def test_writing_or_deleting_a_thousand_tuples_is_one_statement(connection: asyncpg.Connection) -> None:
-    with watching(connection) as statements:
-        await apply(connection, Changeset(_MANY))
-        await apply(connection, Changeset((), (), _MANY))
-    assert [text for text in statements if "ringward" in text] == [
-        "INSERT INTO ringward.tuples",
-        "INSERT INTO ringward.tuples",
-    ]
-    assert await rows_of(connection, "tuples") == [(row.entity_id, False) for row in _MANY]
+@pytest.mark.parametrize(("count", "calls"), [(0, 0), (1000, 1), (1001, 2)])
+def test_a_call_takes_a_thousand_rows(count, calls):
+    rows = NetChange()
+    rows.include(0, (), [Changeset([RelationTuple("doc", str(n), "viewer", "user", "1") for n in range(count)])], 0.0)
+    assert len([*rows.parts()]) == calls
 
 
-async def test_an_empty_changeset_runs_no_statement(connection: asyncpg.Connection) -> None:
-    with watching(connection) as statements:
-        await changes.execute_changes(connection, "t1", changes.changeset_statements([Changeset(), Changeset()]))
-    assert statements == []
+@pytest.mark.parametrize("text", ["", "NULL", '"', "\\", '{a,"b"}', " ü\n"])
+async def test_any_text_stays_text(connection, text):
+    await apply(connection, Changeset([RelationTuple(*[text] * 6)]))
+    assert [*await connection.fetchrow("SELECT entity_type, subject_relation FROM ringward.tuples")] == [text, text]
 
 
 async def test_more_than_a_thousand_keep_their_order(connection: asyncpg.Connection) -> None:
@@ -89,36 +82,12 @@ async def test_a_filter_expires_live_rows_of_its_tenant_and_nothing_else(connect
     await apply(connection, Changeset(tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1")))
     await apply(connection, Changeset((), (), tuples("doc:1#viewer@user:1")))
     before = await connection.fetchval("SELECT expired FROM ringward.tuples WHERE entity_id = '1'")
-    async with connection.transaction():
-        await changes.execute_changes(connection, "other", [changes.expiry_statement(TupleFilter())])
-        await changes.execute_changes(
-            connection, "t1", [changes.expiry_statement(TupleFilter(entity_ids=["1\0", "3"]))]
-        )
-        await changes.execute_changes(connection, "t1", [changes.expiry_statement(AttributeFilter())])
+    await delete_matches(connection, "other", TupleFilter())
+    await delete_matches(connection, "t1", TupleFilter(entity_ids=["1\0", "3"]), AttributeFilter())
     assert await rows_of(connection, "tuples") == [("1", False), ("2", True)]
-    async with connection.transaction():
-        await changes.execute_changes(connection, "t1", [changes.expiry_statement(TupleFilter())])
+    await delete_matches(connection, "t1", TupleFilter())
     assert await rows_of(connection, "tuples") == [("1", False), ("2", False)]
     assert await connection.fetchval("SELECT expired FROM ringward.tuples WHERE entity_id = '1'") == before
-
-
-@pytest.mark.parametrize("is_analyzed", [False, True])
-async def test_deleted_keys_are_found_by_index(connection: asyncpg.Connection, is_analyzed: bool) -> None:
-    """Also when nothing is known of the table yet: joined as a whole, 500 keys would read all of it."""
-    await connection.execute("SET plan_cache_mode = force_generic_plan")
-    await apply(connection, Changeset(_MANY))
-    if is_analyzed:
-        await connection.execute("ANALYZE ringward.tuples")
-    columns = tuple(zip(*_MANY[:500], strict=True))
-    alone = [template.format(guard="true") for template in (changes._EXPIRE_TUPLES, changes._FORGET_TUPLES)]
-    for statement in (*alone, transaction_record._statement(changes._EXPIRE_TUPLES, "true", "true", 7, "0")):
-        async with connection.transaction():
-            await connection.execute(changes.planner_settings(AtomicChange(writes=[Changeset((), (), _MANY)])))
-            arguments = ("t1", *columns) if statement in alone else ("t1", *columns, "")
-            plan = "\n".join(row[0] for row in await connection.fetch(f"EXPLAIN {statement}", *arguments))
-        assert "Seq Scan" not in plan.replace("Seq Scan on horizon", "")  # a table of one row
-        assert "Hash Join" not in plan
-        assert "subject_id = gone.subject_id) AND (subject_relation" in plan or "entity_id = gone.entity_id" in plan
 
 
 @pytest.mark.parametrize("plans_again", [False, True])
@@ -130,11 +99,14 @@ async def test_plans_made_for_small_tables_read_few_rows_of_grown_ones(
     if analysed_rows is not None:
         await apply(connection, Changeset(_MANY[:analysed_rows], attributes("doc:a$n|integer:1")[:analysed_rows]))
         await connection.execute("ANALYZE ringward.tuples, ringward.attributes")
-    deletion = Changeset((), (), _MANY[290:300], [value.key for value in values[290:]])
+    deletion = AtomicChange(
+        deletes=[TupleFilter("doc", [row.entity_id for row in _MANY[290:295]], "viewer", "user", ["1"])],
+        writes=[Changeset((), (), _MANY[295:300], [value.key for value in values[290:]])],
+    )
     store = await PostgresStorage.open(PostgresSettings(database, max_connections=1))
     try:
-        for changeset in (deletion, Changeset(_MANY[:300], values), deletion):
-            await write_to(store, "t1", [changeset])
+        for change in (deletion, AtomicChange(writes=[Changeset(_MANY[:300], values)]), deletion):
+            await store.apply("t1", change)
             if plans_again:  # for the grown table, with the statistics of the small one
                 store._pools.writer.replace_connections()
     finally:

@@ -74,6 +74,7 @@ async def store(server: PostgresServer, raw: asyncpg.Connection) -> AsyncIterato
     await raw.execute("INSERT INTO ringward.tenants (id, name) VALUES ('t1', '')")
     settings = PostgresSettings(server.uri(), max_connections=6, statement_timeout_s=2.0, acquire_timeout_s=0.3)
     opened = await PostgresStorage.open(settings)
+    await write_to(opened, "t1", [])  # from now on, writes are lone calls
     yield opened
     await opened.close()
 
@@ -137,6 +138,7 @@ async def test_a_commit_whose_wait_an_administrator_ends_is_no_success(
 ) -> None:
     """The server answers a cancelled wait with a warning and a successful COMMIT."""
     patient = await PostgresStorage.open(PostgresSettings(server.uri(), statement_timeout_s=5.0))
+    await write_to(patient, "t1", [])
     async with standby_away(server, raw):
         writing = asyncio.create_task(write_to(patient, "t1", _GRANT))
         await commits_wait(raw, 1)
@@ -203,16 +205,8 @@ async def _outcome(call: Awaitable[object]) -> object:
 
 
 @pytest.mark.extended
-async def test_a_lease_waits_for_the_standby_and_for_old_commits_that_do(server, store, raw, monkeypatch):
-    monkeypatch.setattr("ringward.storage.postgres.write.lease._MAX_LOCK_WAIT_MS", 1)
-    old = await asyncpg.connect(server.uri())
+async def test_a_change_of_the_lease_waits_for_the_standby(server, store, raw):
     async with standby_away(server, raw):
-        writing = asyncio.create_task(old.execute("INSERT INTO ringward.transactions (tenant) VALUES ($1)", "t1"))
-        await commits_wait(raw, 1)
-        with pytest.raises(Unavailable, match="a write of an earlier release"):
-            await store.lease.begin_change(50)
         with pytest.raises(OutcomeUnknown):
             await store.lease.begin_change(0)
-    await writing
-    await old.close()
     await commits_wait(raw, 0)

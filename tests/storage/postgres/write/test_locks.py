@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.write.locks import Locks, locks_on_schemas, locks_on_tenant
-from ringward.storage.stripes import MAX_STRIPES, band_of
+from ringward.storage.stripes import MAX_STRIPES
 from tests.support.store_examples import attributes, changesets, tuples
 from tests.support.writes import locks_on_keys
 
 
 def excludes(one: Locks, other: Locks) -> bool:
-    shared = [dict(zip(locks.keys, locks.shared, strict=True)) for locks in (one, other)]
+    shared = [{key: place < locks.shared for place, key in enumerate(locks.keys)} for locks in (one, other)]
     return any(not (shared[0][key] and shared[1][key]) for key in shared[0].keys() & shared[1].keys())
 
 
@@ -46,7 +46,7 @@ def test_writers_of_a_common_key_exclude_each_other(first: list[Changeset], seco
 def test_key_locks_are_bounded_sorted_and_conflict_with_the_tenant_lock(changes: list[Changeset], tenant: str) -> None:
     locks = locks_on_keys(tenant, changes)
     assert list(locks.keys) == sorted(set(locks.keys))
-    assert len(locks.keys) == len(locks.shared) <= MAX_STRIPES + 1
+    assert locks.shared <= len(locks.keys) <= MAX_STRIPES + 1
     assert all(-(2**63) <= key < 2**63 for key in locks.keys)
     assert excludes(locks, locks_on_tenant(tenant))
     assert not excludes(locks, locks_on_schemas(tenant))
@@ -64,10 +64,3 @@ def test_a_write_of_many_keys_takes_the_tenant() -> None:
     many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(MAX_STRIPES + 1)]
     assert locks_on_keys("t1", [Changeset(many)]) == locks_on_tenant("t1")
     assert locks_on_keys("t1", [Changeset(many[:-1])]) != locks_on_tenant("t1")
-
-
-def test_any_number_of_keys_of_one_band_take_a_bounded_number_of_locks() -> None:
-    rows = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(20_000)]
-    one, other = (locks_on_keys("t1", [Changeset([row for row in rows if band_of(row) == band])]) for band in (0, 1))
-    assert len(one.keys) == MAX_STRIPES + 1
-    assert not excludes(one, other)

@@ -19,10 +19,9 @@ from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.postgres.write.changes import changeset_statements
 from ringward.storage.postgres.write.groups import GroupCommitter
 from ringward.storage.postgres.write.locks import Locks, lock_statement
-from ringward.storage.postgres.write.transaction_record import record_transaction
+from ringward.storage.postgres.write.transaction_record import WriteCall, record_transaction
 from ringward.storage.postgres.write.writer import PostgresWriter
 from ringward.storage.reads import TupleFilter
 from tests.support.eventually import eventually
@@ -56,7 +55,9 @@ def writer_of(
         "", max_connections=4, max_waiting=2, max_retries=max_retries, statement_timeout_s=patience_s
     )
     announced = told if told is not None else []
-    writer = PostgresWriter(pool, settings, announce=announced.append, pause=pauses, chance=lambda: 0.5)
+    writer = PostgresWriter(
+        pool, settings, announce=lambda tenant, _: announced.append(tenant), pause=pauses, chance=lambda: 0.5
+    )
     return SimpleNamespace(run=writer.run, apply=GroupCommitter(writer, settings).queue.apply)
 
 
@@ -172,7 +173,7 @@ async def test_locks_are_taken_in_ascending_order(pool: Pool, raw: asyncpg.Conne
     """
     await raw.execute("SELECT pg_advisory_lock(3)")
     async with asyncio.TaskGroup() as group:
-        group.create_task(writer_of(pool, Pauses()).run(stored, Locks([1, 2, 3, 4], [True, False, False, False])))
+        group.create_task(writer_of(pool, Pauses()).run(stored, Locks([1, 2, 3, 4], 1)))
         await waiting_for_locks(raw, 1)
         locks = [tuple(row) for row in await raw.fetch(held)]
         await raw.execute("SELECT pg_advisory_unlock(3)")
@@ -188,11 +189,11 @@ async def test_the_server_limits_the_wait_for_locks_sent_with_begin(database, ra
     monkeypatch.setattr(sessions, "_LATER_S", 1 - settings.statement_timeout_s)
     pool = Pool(IdleConnections(database, settings), place="PostgreSQL", settings=settings)
     with pytest.raises(Unavailable, match="ended the statement"):
-        await writer_of(pool, Pauses()).run(stored, Locks([1], [False]))
+        await writer_of(pool, Pauses()).run(stored, Locks([1]))
     await pool.close()
 
 
-# --- preconditions and round trips ---
+# --- preconditions ---
 
 
 async def test_a_write_that_waited_for_the_deletion_of_its_tenant_is_refused(
@@ -225,7 +226,7 @@ async def test_a_write_notices_a_low_counter_without_a_head_read(
 async def test_a_failed_precondition_uses_no_transaction_id(raw: asyncpg.Connection) -> None:
     async with raw.transaction():
         with pytest.raises(NotFound):
-            await record_transaction(raw, "t1", change=next(changeset_statements(_ONE)), schema=RequiredSchema("gone"))
+            await record_transaction(raw, WriteCall("t1", schema=RequiredSchema("gone")))
         assert await raw.fetchval("SELECT pg_current_xact_id_if_assigned()") is None
 
 
@@ -236,21 +237,6 @@ async def test_the_snapshot_of_a_write_has_the_current_id_offset(
     snapshot = await write_to(store, "t1", _ONE)
     assert snapshot.xmax - 1 == 1000000 + await raw.fetchval("SELECT id FROM ringward.transactions")
     assert await tuples_at(store, snapshot) == ["doc:1#viewer@user:1"]
-
-
-@pytest.mark.slow
-async def test_writing_or_deleting_tuples_takes_three_round_trips(pool: Pool, store: PostgresStorage) -> None:
-    schema = RequiredSchema(await store.schemas.write("t1", "entity user {}"))
-    many = [RelationTuple("doc", str(i), "viewer", "user", "1") for i in range(999)]
-    writer, sent = writer_of(pool, Pauses()), list[str]()
-    async with pool.transaction() as connection:  # the pool's only one
-        pass
-    with connection.query_logger(lambda logged: sent.append(logged.query.split()[0])):
-        await write_to(writer, "t1", _ONE, schema=schema)
-        await write_to(writer, "t1", [Changeset(many)], schema=schema)
-        await delete_from(writer, "t1", TupleFilter(subject_type="user", subject_ids=("1",)))
-        await asyncio.gather(*(write_to(writer, "t1", [Changeset([row])], schema=schema) for row in many[:2]))
-    assert sent == ["BEGIN", "WITH", "COMMIT"] * 4
 
 
 # --- what is tried again ---
@@ -383,7 +369,7 @@ async def test_a_group_whose_connection_is_lost_while_it_commits_is_applied_once
         wire.loses = loses
         group = [write_to(writer, "t1", [Changeset(tuples(f"doc:1#viewer@user:{name}"))]) for name in "12"]
         (snapshot,) = set(await asyncio.gather(*group))
-    records = [row[0] for row in await raw.fetch("SELECT id FROM ringward.transactions")]
+    records = [row[0] for row in await raw.fetch("SELECT id FROM ringward.transactions WHERE tenant = 't1'")]
     assert records == [snapshot.xmax - 1]
     assert await stored(raw) == ["1", "2"]
 
