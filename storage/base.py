@@ -665,7 +665,10 @@ class HistoryStore(Protocol):
         """Return the finished erasures, in any order."""
 
     async def oldest_time(self, tenant: str) -> datetime | None:
-        """Return the time of a tenant's oldest entry, even a hidden one; None if it has none."""
+        """Return the time of a tenant's oldest entry, even a hidden one; None if it has none.
+
+        After a TRUNCATE of the history only later entries count, and without any it is the time of the TRUNCATE.
+        """
 
     async def plan_undo(self, tenant: str, undo: Undo) -> Sequence[RowUndo]:
         """Return what ``Storage.undo`` would do now, without changing anything."""

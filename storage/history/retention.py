@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Protocol
+from typing import Protocol, cast
 
 from ringward.model.history import ItemKind
 from ringward.model.pacer import paced_step
@@ -216,9 +216,10 @@ async def read_watermark(runner: SqlRunner) -> datetime | None:
 
 async def read_oldest_time(runner: SqlRunner, tenant: str) -> datetime | None:
     """See ``HistoryStore.oldest_time``."""
-    query = f"SELECT (SELECT min(changed_at) FROM ringward.entries WHERE tenant = $1), ({LAST_TRUNCATION})"
-    ((time, truncated_at),) = await runner.fetch(Sql(query, (tenant,)))
-    return None if time is None else max(time_in(time), time_in(truncated_at or time))
+    ((truncated_at,),) = await runner.fetch(Sql(LAST_TRUNCATION))
+    oldest = Sql("SELECT min(changed_at) FROM ringward.entries WHERE tenant = $1", (tenant,))
+    ((time,),) = await runner.fetch(oldest.then("AND changed_at >= {0}", truncated_at) if truncated_at else oldest)
+    return time_in(time) if time is not None else cast("datetime | None", truncated_at)
 
 
 def watermark_of(value: str | None) -> datetime | None:
