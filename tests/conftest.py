@@ -127,6 +127,13 @@ def database(databases: Databases) -> Iterator[str]:
     databases.remove(name)
 
 
+@pytest.fixture
+def database_without_tables(database: str, databases: Databases) -> str:
+    """The URI of a database in which an earlier release can create its own tables."""
+    databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
+    return database
+
+
 @pytest.fixture(scope="module", autouse=True)
 def _frozen_again() -> None:
     """A node that ran in this process has unfrozen everything when it stopped."""

@@ -16,7 +16,6 @@ import asyncpg
 from ringward.model.errors import (
     AuthzError,
     ErrorCode,
-    FailedPrecondition,
     InvalidRequest,
     StorageFailed,
     StorageReadOnly,
@@ -75,7 +74,6 @@ _REFUSALS: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.ProgramLimitExceededError, "the names of a tuple or attribute are too long together to be stored"),
 )
 
-_FENCE_IS_PUBLISHED = "RW001"  # raised by migration 6
 _KEY_WITH_SEQUENCE = re.compile(r"(tuples|attributes|schedule|moments)(_\d+)?_pkey")  # or that of a partition
 
 WRONG_LOGIN = r"authentication failed|no such user|Wrong password|[Tt]enant(/| or )user .*not found"
@@ -93,6 +91,7 @@ _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.DiskFullError, "has no space left on its disk; free some, nothing was written"),
     (asyncpg.UndefinedTableError, "lacks tables of this version; run `ringward migrate up`"),
     (asyncpg.UndefinedColumnError, "has tables of another version; run `ringward migrate up`"),
+    (asyncpg.UndefinedFunctionError, "lacks functions of this version; run `ringward migrate up`"),
     (asyncpg.InvalidSchemaNameError, "has no tables; run `ringward migrate up`"),
     (asyncpg.InsufficientPrivilegeError, "refuses its user; grant it what docs/guides/postgres.md lists"),
     (asyncpg.InvalidAuthorizationSpecificationError, _REFUSED_USER),
@@ -204,8 +203,6 @@ def translated(error: BaseException, *, place: str, code: ErrorCode) -> AuthzErr
     for kind, text in _REFUSALS:
         if isinstance(error, kind):
             return InvalidRequest(text, ErrorCode.VALIDATION)
-    if getattr(error, "sqlstate", None) == _FENCE_IS_PUBLISHED:
-        return FailedPrecondition(cause_of(error))
     if table := table_with_taken_id(error):
         return sequence_behind(table)
     return _store_error(error, place=place, code=code)

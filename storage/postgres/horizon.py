@@ -1,7 +1,7 @@
 """Provides SQL for the one row of ``ringward.horizon``, and for the server's timeline.
 
-The columns are named by position, since two of them get new names with the first timed relationship. That renaming is
-the *fence*, which locks out earlier releases (migration 5).
+The columns are named by position, since two of them have other names in a database to which a release up to 0.9.0 has
+written a timed relationship (migration 5).
 """
 
 HORIZON = "ringward.horizon AS horizon (only_row, snapshot, writer_started, id_offset, mark)"

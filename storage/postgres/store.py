@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from functools import partial
-from math import inf
 from typing import Self
 
 from ringward.model.attributes import Attribute
@@ -17,17 +16,11 @@ from ringward.model.history import UNKNOWN_AUTHOR, Author
 from ringward.model.renames.log import NO_RENAMES, RenameLog, rename_log_of
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
-from ringward.model.undo import Undo
 from ringward.storage.base import (
-    AppliedChange,
-    AppliedUndo,
-    AtomicChange,
     BundleStore,
     ChangeFeed,
     CollectionReport,
-    FindKeys,
     HistoryStore,
-    RequiredSchema,
     ScheduleStore,
     SchemaStore,
     TenantStore,
@@ -36,7 +29,7 @@ from ringward.storage.base import (
 from ringward.storage.encoding import attribute_of
 from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.lease import LeaseStore
-from ringward.storage.postgres.admin.readiness import ensure_ready, open_connection
+from ringward.storage.postgres.admin.readiness import ensure_ready, ensure_replica_shows_all_rows, open_connection
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.pools import PoolCounts, Pools
@@ -53,15 +46,13 @@ from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.read.timed_scan import PostgresTimedScanner
 from ringward.storage.postgres.read.times import PostgresTimeReader
 from ringward.storage.postgres.read.versions import PostgresVersionReader
-from ringward.storage.postgres.rename_fence import RENAME_LOG
-from ringward.storage.postgres.row_security import row_security_problem
+from ringward.storage.postgres.rename_log import RENAME_LOG
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.sizes import measure_tables
 from ringward.storage.postgres.snapshots import raised
 from ringward.storage.postgres.write.catalog import PostgresBundles, PostgresSchemas, PostgresTenants
 from ringward.storage.postgres.write.collection import Collector
 from ringward.storage.postgres.write.decisions import PostgresDecisions
-from ringward.storage.postgres.write.fence import FenceRetrier
 from ringward.storage.postgres.write.groups import GroupCommitter
 from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.postgres.write.lease import PostgresLease
@@ -107,17 +98,14 @@ class PostgresStorage:
     """
 
     mark = 0
-    locks_stripes = True
 
     def __init__(self, pools: Pools, settings: PostgresSettings, clock: Callable[[], float]) -> None:
         self._pools = pools
         self._heads = heads = HeadReader(pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
         self._writer = writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
-        self._committer = committer = GroupCommitter(writer, settings)
-        self._fence = FenceRetrier(pools.writer, patience_s=settings.statement_timeout_s)
+        committer = GroupCommitter(writer, settings)
         self.write_queue = committer.queue
-        self._twins = TwinWriter(committer.queue, heads.read)
         self._runner = PostgresRunner(pools.writer, writer)
         self._collector = Collector(writer)
         self._reads = reads = SnapshotReads(pools, heads)
@@ -136,6 +124,9 @@ class PostgresStorage:
         self.lease: LeaseStore | None = PostgresLease(heads.read_lease, writer)
         self.decisions = PostgresDecisions(pools.writer)
 
+        self.apply = TwinWriter(committer.queue, heads.read).apply
+        self.undo = committer.undo
+        self.delete_found = committer.delete_found
         self.head = heads.read
         self.read_head = heads.read_head
         self.read = PostgresEntityReader(reads).read
@@ -165,7 +156,7 @@ class PostgresStorage:
         pools = await Pools.open(settings)
         try:
             await ensure_ready(pools.writer.fetch)
-            await _ensure_replica_shows_all_rows(pools)
+            await ensure_replica_shows_all_rows(pools)
             store = cls(pools, settings, clock)
             ((store.mark, id_offset),) = await pools.writer.fetch(_MARK)
             store._heads.mark_usable(id_offset)
@@ -177,27 +168,6 @@ class PostgresStorage:
             await pools.close()
             raise
         return store
-
-    async def apply(
-        self,
-        tenant: str,
-        change: AtomicChange,
-        *,
-        schema: RequiredSchema | None = None,
-        author: Author = UNKNOWN_AUTHOR,
-        not_after: float = inf,
-    ) -> AppliedChange:
-        """See DataWriter."""
-        write = partial(self._twins.apply, tenant, change, schema=schema, author=author, not_after=not_after)
-        return await self._fence.run(write, not_after=not_after)
-
-    async def undo(self, tenant: str, undo: Undo, *, schema: RequiredSchema, author: Author) -> AppliedUndo:
-        """See Storage."""
-        return await self._fence.run(partial(self._committer.undo, tenant, undo, schema=schema, author=author))
-
-    async def delete_found(self, tenant: str, find: FindKeys, *, schema: RequiredSchema, author: Author) -> Snapshot:
-        """See Storage."""
-        return await self._fence.run(partial(self._committer.delete_found, tenant, find, schema=schema, author=author))
 
     async def read_renames(self, tenant: str, snapshot: Snapshot) -> RenameLog:
         """See VersionReader."""
@@ -283,11 +253,6 @@ class PostgresStorage:
         return self._pools.writer.do_logins_fail
 
     @property
-    def is_lease_suspended(self) -> bool:
-        """Whether the stored read lease is not used, since its triggers are missing."""
-        return self._heads.is_lease_suspended
-
-    @property
     def counts(self) -> StoreCounts:
         """The counts at this moment."""
         return StoreCounts(
@@ -312,16 +277,3 @@ class PostgresStorage:
 
     def __repr__(self) -> str:
         return f"PostgresStorage({self._pools!r}, {self._heads!r})"
-
-
-async def _ensure_replica_shows_all_rows(pools: Pools) -> None:
-    """Raise StorageFailed if row-level security applies on the replica, whose URI may name another role."""
-    # A replica that cannot be asked does not stop a start. If its reads fail later, the writer answers.
-    if pools.reader is pools.writer or not pools.reader.counts.opened:
-        return
-    try:
-        problem = await row_security_problem(pools.reader.fetch)
-    except (Unavailable, StorageFailed):
-        return
-    if problem:
-        raise StorageFailed(f"on the replica, {problem}")

@@ -2,7 +2,7 @@
 
 Nodes follow the data by the transaction ids in its rows, and a TRUNCATE leaves no rows. So a trigger on each table
 records it as a *reset*: a transaction without a tenant, which moves the horizon past its own id (migration 9). All
-earlier snapshots have then expired, so nodes of any release load their tenants again, and refuse old snap tokens.
+earlier snapshots have then expired, so nodes load their tenants again, and refuse old snap tokens.
 
 A table can lack the trigger: a new partition has none, and users can disable it. So head reads also return the files of
 the tables, which a TRUNCATE replaces. When those change, the node looks for a table without the trigger that got a new

@@ -41,7 +41,7 @@ async def test_explain_counts_starts_and_ends_that_no_node_had_applied(tmp_path)
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["sqlite", "postgres"])
 async def test_the_past_ends_at_an_erasure_of_0_8_but_not_at_a_later_one(tmp_path, engine, request):
-    uri = request.getfixturevalue("database") if engine == "postgres" else tmp_path / "ringward.db"
+    uri = request.getfixturevalue("database_without_tables") if engine == "postgres" else tmp_path / "ringward.db"
     database = (tmp_path, engine, uri)
     check = check_request("doc:1#viewer@user:ann")
 
@@ -67,14 +67,13 @@ async def test_the_past_ends_at_an_erasure_of_0_8_but_not_at_a_later_one(tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["sqlite", "postgres"])
-async def test_the_first_times_and_history_open_whole(engine, tmp_path, databases, database):
+async def test_the_first_times_and_history_open_whole(engine, tmp_path, database_without_tables):
     async def contents(node, token=""):
         rows = await node.call("Relationships.Read", ReadRelationshipsRequest(tenant_id=TENANT, snap_token=token))
         history = await node.call("Insight.History", HistoryRequest(tenant_id=TENANT))
         return list(rows.relationships), list(history.entries)
 
-    databases.server.execute("DROP SCHEMA ringward CASCADE", database.rpartition("/")[2])
-    place = (tmp_path, engine, database if engine == "postgres" else tmp_path / "store.db")
+    place = (tmp_path, engine, database_without_tables if engine == "postgres" else tmp_path / "store.db")
     ann, ben = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben"))
     async with node_running(program_of("0.1.0-3"), *place) as old:
         await old.write_schema(SCHEMA)

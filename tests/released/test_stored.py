@@ -84,7 +84,7 @@ def serving(release=None, *options):
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
-def old(request, release, databases, tmp_path, monkeypatch):
+def old(request, release, tmp_path, monkeypatch):
     """Runs the release's commands, in a home with its configuration, key file and context. The database is empty."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -92,8 +92,7 @@ def old(request, release, databases, tmp_path, monkeypatch):
         monkeypatch.delenv(name, raising=False)
     port, uri, sink = free_port(), "store.db", {"sink": "file", "path": "decisions.jsonl"}
     if request.param == "postgres":
-        uri, sink = request.getfixturevalue("database"), {"sink": "postgres"}
-        databases.server.execute("DROP SCHEMA ringward CASCADE", uri.rpartition("/")[2])
+        uri, sink = request.getfixturevalue("database_without_tables"), {"sink": "postgres"}
     settings = {
         "server": {"host": "127.0.0.1", "grpc": {"port": port}, "http": {"enabled": False}},
         "logger": {"level": "error"},
@@ -107,6 +106,11 @@ def old(request, release, databases, tmp_path, monkeypatch):
     old(f"context set site --address 127.0.0.1:{port} --tenant acme --token={key}")
     old("context use site")
     return old
+
+
+def roll_back():
+    if json.loads(Path("node.yaml").read_text())["database"]["engine"] == "postgres":
+        ringward("migrate down --config=node.yaml")
 
 
 def write(*items, run=ringward):
@@ -200,6 +204,7 @@ def test_an_installation_opens_whole(old, release):
         assert ("user:left" in str(stored), "user:left" in str(upgraded)) == (True, False)
 
     if release == NEWEST:
+        roll_back()
         with serving(release):
             assert contents(token) == upgraded
             verify_access()
@@ -260,6 +265,7 @@ def test_an_undo_of_a_release_can_be_undone_and_its_past_asked(old, release):
         assert records("data read") == []
         assert sorted(ringward(f"data read --as-of {restored_at}").splitlines()) == rows
         emptied_at = datetime.now(UTC).isoformat()
+    roll_back()
     with serving(NEWEST):
         released(NEWEST, f"undo --request-id {last_request_id()} --yes")
         assert sorted(ringward("data read").splitlines()) == rows

@@ -106,15 +106,7 @@ async def opened_decision_log(
         removal_failures = FailureStreak()
         send: _Send
         if decisions.sink is DecisionSink.FILE:
-            from ringward.decision_log.file import DecisionFile
-
-            search = file = DecisionFile(
-                decisions.path,
-                max_bytes=decisions.max_bytes,
-                max_files=decisions.max_files,
-                is_durable=decisions.is_durable,
-            )
-            file.prepare()
+            search = file = _prepared_file(decisions)
             place = str(decisions.path)
             send = file.write
         elif decisions.sink is DecisionSink.POSTGRES:
@@ -134,6 +126,28 @@ async def opened_decision_log(
         recorder = DecisionRecorder(decisions, encoder, queue, slow=slow)
         streams = DecisionStreams(search, f"the decision log is sent to {place}: search it there")
         yield DecisionLog(recorder, streams, file, collector, queue, removal_failures)
+
+
+async def ensure_sink(settings: NodeSettings) -> None:
+    """Raise as ``opened_decision_log`` would for a sink outside the database."""
+    decisions = settings.decisions
+    if decisions is None or decisions.sink is DecisionSink.POSTGRES:
+        return
+    if decisions.sink is DecisionSink.FILE:
+        _prepared_file(decisions)
+        return
+    async with _collector(settings, decisions):
+        pass
+
+
+def _prepared_file(decisions: DecisionLogSettings) -> DecisionFile:
+    from ringward.decision_log.file import DecisionFile
+
+    file = DecisionFile(
+        decisions.path, max_bytes=decisions.max_bytes, max_files=decisions.max_files, is_durable=decisions.is_durable
+    )
+    file.prepare()
+    return file
 
 
 async def _is_written_soon(queue: CountedQueue) -> bool:

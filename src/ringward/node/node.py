@@ -6,7 +6,7 @@ Start at ``open_node``.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,7 +15,6 @@ from ringward.api.health import Health
 from ringward.api.limits.cluster_limit import opened_cluster_limit
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.services import Services
-from ringward.api.tls import ListenerTls
 from ringward.auth.keys import opened_authenticator
 from ringward.corrections.erasure import ErasureService
 from ringward.node.assembly import NodeAssembly, NodeResources
@@ -29,6 +28,7 @@ from ringward.node.operating import measurements_of, operations_served, profiles
 from ringward.node.overview.description import describe_single_node
 from ringward.node.services import services_of, tails_of
 from ringward.node.settings import NodeSettings
+from ringward.node.start_checks import ensure_node_can_start, tls_of_listeners
 from ringward.node.stores import opened_storage, storage_place
 from ringward.telemetry.logs import LogTap
 
@@ -122,20 +122,21 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
 
 @asynccontextmanager
 async def _opened_resources(settings: NodeSettings, log_tap: LogTap | None) -> AsyncIterator[NodeResources]:
-    tls = _tls_of_listeners(settings)
+    tls = tls_of_listeners(settings)
     health = Health()
     measured = measurements_of(settings)
     export_queues: ExportQueues = {}
     name = new_node_name()
-    # Telemetry and the operations port open first, so that a node that waits for its database can be observed.
+    # Telemetry and the operations port open first, so that a node that waits for its database can be observed. The
+    # store opens as late as it can, since it may migrate the database.
     async with (
         logs_sent(settings.telemetry, log_tap, export_queues),
         opened_tracer(settings.telemetry, export_queues) as tracer,
         operations_served(settings, health, measured) as operations_url,
         profiles_served(settings) as profiler_url,
-        opened_storage(announcing_log(settings, name)) as storage,
         opened_authenticator(settings.auth, settings.insight) as authenticator,
         opened_cluster_limit(settings.limits) as cluster_limit,
+        opened_storage(announcing_log(settings, name), partial(ensure_node_can_start, settings)) as storage,
         opened_decision_log(settings, storage, export_queues) as decisions,
     ):
         yield NodeResources(
@@ -152,17 +153,3 @@ async def _opened_resources(settings: NodeSettings, log_tap: LogTap | None) -> A
             cluster_limit=cluster_limit,
             decisions=decisions,
         )
-
-
-def _tls_of_listeners(settings: NodeSettings) -> Mapping[str, ListenerTls]:
-    """Return the TLS state of each encrypted listener, by protocol.
-
-    Raises:
-        Misconfigured: A certificate or key cannot be used.
-    """
-    given = {
-        "grpc": settings.grpc_tls,
-        "http": settings.http_tls if settings.http else None,
-        "peer": settings.cluster.tls if settings.cluster else None,
-    }
-    return {name: ListenerTls(tls) for name, tls in given.items() if tls}

@@ -6,7 +6,7 @@ The PostgreSQL driver is imported only by a node that uses it.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
+_Check = Callable[[], Awaitable[None]]
+
 
 def storage_place(settings: DatabaseSettings) -> str:
     """Describe where the data is, for messages."""
@@ -39,13 +41,16 @@ def storage_place(settings: DatabaseSettings) -> str:
 
 
 @asynccontextmanager
-async def opened_storage(settings: DatabaseSettings) -> AsyncIterator[Storage]:
+async def opened_storage(settings: DatabaseSettings, check_node: _Check | None = None) -> AsyncIterator[Storage]:
     """Open the store for the duration of the context.
+
+    Args:
+        check_node: Called before existing tables in PostgreSQL are migrated; raises to prevent that.
 
     Raises:
         StorageFailed, Unavailable, Misconfigured: It cannot be opened.
     """
-    storage = await _open(settings)
+    storage = await _open(settings, check_node)
     try:
         yield storage
     finally:
@@ -73,20 +78,24 @@ def as_postgres(storage: Storage, settings: DatabaseSettings) -> PostgresStorage
     return storage if isinstance(storage, PostgresStorage) else None
 
 
-async def _open(settings: DatabaseSettings) -> Storage:
+async def _open(settings: DatabaseSettings, check_node: _Check | None) -> Storage:
     if settings.engine is DatabaseEngine.POSTGRES:
-        return await _open_postgres(settings)
+        return await _open_postgres(settings, check_node)
     return await SqliteStorage.open(_database_file(settings))
 
 
-async def _open_postgres(settings: DatabaseSettings) -> Storage:
-    from ringward.storage.postgres.admin.readiness import is_migrated, wait_for_server  # noqa: PLC0415
+async def _open_postgres(settings: DatabaseSettings, check_node: _Check | None) -> Storage:
+    from ringward.storage.postgres.admin import readiness  # noqa: PLC0415
     from ringward.storage.postgres.store import PostgresStorage  # noqa: PLC0415
 
     postgres = postgres_of(settings)
-    await wait_for_server(postgres, settings.patience_s)
+    await readiness.wait_for_server(postgres, settings.patience_s)
     # Test first, since the migration libraries take half a second to import.
-    if settings.auto_migrate and not await is_migrated(postgres):
+    if settings.auto_migrate and not await readiness.is_migrated(postgres):
+        if await readiness.has_tables(postgres):
+            await readiness.ensure_ready_to_migrate(postgres)
+            if check_node:
+                await check_node()
         await migrations_of(settings).up()
     return await PostgresStorage.open(postgres)
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
 
@@ -101,6 +102,23 @@ class Transports:
             return made
 
         return PeerTransport(address, listener, client)
+
+    @asynccontextmanager
+    async def occupying(self, address: str, tls: ListenerTls | None) -> AsyncIterator[None]:
+        """Listen on an address without any method while the context lasts.
+
+        Raises:
+            Misconfigured: The certificates cannot be used.
+            Unavailable: The address cannot be listened on.
+        """
+        listener = self._transport.listener((), PeerSettings().bounds)
+        if tls is not None:
+            tls.subscribe(listener.use_certificates)
+        await listener.listen(address)
+        try:
+            yield
+        finally:
+            await listener.close(0)
 
 
 def _opened(transport: GrpcTransport) -> Transport:

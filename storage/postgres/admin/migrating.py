@@ -1,14 +1,14 @@
 """Applies and reverts the migrations of a database's tables, with Alembic.
 
-All steps of one call run in one transaction, which holds an advisory lock from beginning to end. So if several nodes
-start at once, one migrates, and the others wait and find it done. A step that fails leaves everything as it was before
-the first one. And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
+Steps run in a transaction that holds an advisory lock from beginning to end. So if several nodes start at once, one
+migrates, and the others wait and find it done. A step that fails leaves everything as it was before its transaction.
+And behind pgbouncer in transaction mode the lock stays with the connection that does the work.
 
-Only steps 11 to 14 share no transaction with the steps before them. Each waits for all readers of a table, and some
-of those would be waiting for the locks of the other steps.
+New tables get all steps in one transaction. Otherwise the steps from 11 on have one each. Each waits for all readers of
+a table, and some of those would be waiting for the locks of the other steps. Step 15 even takes several, and builds
+indexes outside any. Meanwhile an idle transaction on a second connection holds another lock, the *turn*.
 
-Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied. Between
-calls, Alembic's version leaves out the newest steps if earlier releases can run on them (``COMPATIBLE_STEPS``).
+Alembic stores the current version; ``ringward.migrations`` also stores when each step was applied.
 """
 
 from __future__ import annotations
@@ -19,8 +19,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from contextlib import asynccontextmanager, contextmanager
 from datetime import datetime
 from functools import partial
+from importlib import import_module
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import asyncpg
 from alembic import command
@@ -33,21 +34,30 @@ from sqlalchemy.pool import NullPool
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, StorageFailed, Unavailable
 from ringward.storage.postgres.admin import readiness
+from ringward.storage.postgres.admin.indexes import Index
 from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
-from ringward.storage.postgres.errors import is_row_security, translated
+from ringward.storage.postgres.errors import DRIVER_ERRORS, is_row_security, translated
 from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
-from ringward.storage.postgres.rename_fence import RENAMING_TENANTS
+from ringward.storage.postgres.rename_log import RENAMING_TENANTS
 
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
 """Opens a connection to the writer; raises our errors."""
 
+_T = TypeVar("_T")
+
 LATEST = 0
 
 _SCHEDULE_STEP = 5
-_SEPARATE_STEPS = (11, 12, 13, 14)
+_SEPARATE_STEPS = (11, 12, 13, 14, 15)
+
+_writes = import_module("ringward.storage.postgres.migrations.versions.0015_writes")
 
 _LOCK = 0x72696E6777617264  # "ringward" in bytes; the key space of advisory locks is shared by the whole database
+_TURN = _LOCK + 1
+_TURN_PAUSE_S = 0.25
+
+_BLOCKED = "another node is migrating the database, or something else holds its tables, for too long"
 
 # If an earlier release reverts step 2, the columns of step 12 take the place of those that are read by position.
 _DROP_MISPLACED_COLUMNS = """
@@ -96,13 +106,17 @@ class Migrations:
         Raises InvalidRequest for an unknown number, StorageFailed if the database is newer than this version or a step
         fails, Unavailable if the database cannot be reached or another node takes too long.
         """
-        upgrade = partial(self._upgrade, target=target)
+        goal = target or max(self._files)
+        self._ensure_known(goal)
         applied: list[MigrationStep] = []
         with _report_committed(applied, "applied"):
-            while steps := await self._run(upgrade):
-                applied += steps
-                if steps[-1].number + 1 not in _SEPARATE_STEPS:
-                    break
+            while (before := await self._read(self._current)) < goal:
+                if before + 1 == readiness.WRITES_STEP:
+                    applied += await self._add_write_function()
+                    continue
+                # New tables have no users yet, and are created in one transaction.
+                ends = [step - 1 for step in _SEPARATE_STEPS if 0 < before < step - 1]
+                applied += await self._run(partial(self._upgrade, before=before, goal=min([goal, *ends])))
         return applied
 
     async def down(self, target: int = 0) -> Sequence[MigrationStep]:
@@ -113,10 +127,13 @@ class Migrations:
         downgrade = partial(self._downgrade, target=target)
         removed: list[MigrationStep] = []
         with _report_committed(removed, "reverted"):
-            while steps := await self._run(downgrade):
-                removed += steps
-                if not target or steps[-1].number not in _SEPARATE_STEPS:
-                    break
+            async with self._turn():
+                while steps := await self._run(downgrade):
+                    removed += steps
+                    if steps[-1].number == readiness.WRITES_STEP:
+                        await self._run_each(_writes.CLEAN_UP)
+                    if not target or steps[-1].number not in _SEPARATE_STEPS:
+                        break
         return removed
 
     async def reset(self) -> Sequence[MigrationStep]:
@@ -131,8 +148,7 @@ class Migrations:
 
         It changes nothing, and does not wait for a running migration. Raises as ``up`` does.
         """
-        async with self._transaction() as connection:
-            return await connection.run_sync(self._steps)
+        return await self._read(self._steps)
 
     async def wait(self, max_s: float, *, pause_s: float = 1.0) -> None:
         """Wait until all steps are applied, by any node; this changes nothing itself.
@@ -156,10 +172,68 @@ class Migrations:
                 raise last_error
             await asyncio.sleep(pause_s)
 
+    async def _add_write_function(self) -> Sequence[MigrationStep]:
+        """Apply step 15 in the parts that its module describes, unless another node is faster."""
+        step = readiness.WRITES_STEP
+        async with self._turn():
+            if await self._read(self._current) != step - 1:
+                return ()
+            await self._run_each(_writes.COLUMNS)
+            for index in _writes.INDEXES:
+                await self._build(index)
+            await self._run_each(_writes.FENCES)
+            return await self._run(partial(self._upgrade, before=step - 1, goal=step))
+
+    async def _build(self, index: Index) -> None:
+        async with self._transaction() as reading:
+            partitions = (await reading.execute(text(index.unindexed_partitions))).all()
+        connection = await self._connect()
+        try:
+            for statement in index.concurrent_builds(partitions):
+                await connection.execute(statement)
+        except DRIVER_ERRORS as error:
+            raise _translated(error) from error
+        finally:
+            connection.terminate()
+
+    async def _run_each(self, statements: Sequence[str]) -> None:
+        """Run each statement in a transaction of its own."""
+        for statement in statements:
+            async with self._locked_transaction() as connection:
+                await connection.execute(text(statement))
+
     async def _run(self, work: Callable[[Connection], Sequence[MigrationStep]]) -> Sequence[MigrationStep]:
+        async with self._locked_transaction() as connection:
+            return await connection.run_sync(work)
+
+    async def _read(self, work: Callable[[Connection], _T]) -> _T:
+        async with self._transaction() as connection:
+            return await connection.run_sync(work)
+
+    @asynccontextmanager
+    async def _turn(self) -> AsyncIterator[None]:
+        """Hold the turn while the context lasts.
+
+        A concurrent build of an index waits for every statement that began before it, also one that waits for a lock.
+        So the lock is only tried.
+        """
+        end_s = asyncio.get_running_loop().time() + self._patience_s
+        while True:
+            async with self._transaction() as connection:
+                if await connection.scalar(text(f"SELECT pg_try_advisory_xact_lock({_TURN})")):
+                    # This also releases the snapshot of the previous statement, for which the build would wait.
+                    await connection.execute(text("SET LOCAL idle_in_transaction_session_timeout = 0"))
+                    yield
+                    return
+            if asyncio.get_running_loop().time() >= end_s:
+                raise Unavailable(_BLOCKED)
+            await asyncio.sleep(_TURN_PAUSE_S)
+
+    @asynccontextmanager
+    async def _locked_transaction(self) -> AsyncIterator[AsyncConnection]:
         async with self._transaction() as connection:
             await connection.execute(text(f"SELECT pg_advisory_xact_lock({_LOCK})"))
-            return await connection.run_sync(work)
+            yield connection
 
     @asynccontextmanager
     async def _transaction(self) -> AsyncIterator[AsyncConnection]:
@@ -186,25 +260,20 @@ class Migrations:
                 ensure_server_supported(int((await connection.execute(text("SHOW server_version_num"))).scalar_one()))
                 yield connection
         except DBAPIError as error:
-            raise _translated(error) from error
+            # SQLAlchemy's error wraps that of its adapter, which wraps the driver's.
+            raise _translated((error.orig and error.orig.__cause__) or error) from error
         finally:
             await engine.dispose()
 
     # --- on SQLAlchemy's synchronous connection, which Alembic needs ---
 
-    def _upgrade(self, connection: Connection, target: int) -> Sequence[MigrationStep]:
-        before = self._current(connection)
-        goal = target or max(self._files)
-        self._ensure_known(goal)
-        if goal <= before:
+    def _upgrade(self, connection: Connection, before: int, goal: int) -> Sequence[MigrationStep]:
+        if self._current(connection) != before:  # another node was faster
             return ()
         _ensure_ledger(connection)
         connection.execute(text(_DROP_MISPLACED_COLUMNS))
-        # New tables have no users yet, and are created in one transaction.
-        if before:
-            goal = min((step - 1 for step in _SEPARATE_STEPS if before + 1 < step <= goal), default=goal)
-        with _exact_version(connection, before, goal):
-            command.upgrade(self._config(connection), readiness.revision_of(goal))
+        _set_version(connection, before)
+        command.upgrade(self._config(connection), readiness.revision_of(goal))
         return [step for step in self._steps(connection) if before < step.number <= goal]
 
     def _downgrade(self, connection: Connection, target: int) -> Sequence[MigrationStep]:
@@ -227,8 +296,8 @@ class Migrations:
         removed = [step for step in reversed(self._steps(connection)) if goal < step.number <= before]
         _ensure_revertible(connection, before=before, goal=goal)
         if removed:
-            with _exact_version(connection, before, goal):
-                command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
+            _set_version(connection, before)
+            command.downgrade(self._config(connection), readiness.revision_of(goal) if goal else "base")
         return removed
 
     def _steps(self, connection: Connection) -> Sequence[MigrationStep]:
@@ -277,19 +346,11 @@ def _report_committed(committed: Sequence[MigrationStep], verb: str) -> Iterator
         raise
 
 
-@contextmanager
-def _exact_version(connection: Connection, before: int, after: int) -> Iterator[None]:
-    """Set Alembic's version to the newest applied step for the block, and lower it past compatible steps afterwards."""
-    update = text("UPDATE ringward.alembic_version SET version_num = :version")
-    # It is never lowered below its value from before. Step 5 has raised that if a timed relationship was ever written.
-    required = 0
-    if before in readiness.COMPATIBLE_STEPS:
-        required = int(connection.execute(text("SELECT version_num FROM ringward.alembic_version")).scalar_one())
-        connection.execute(update, {"version": readiness.revision_of(before)})
-    yield
-    while after in readiness.COMPATIBLE_STEPS and after != required:
-        after -= 1
-        connection.execute(update, {"version": readiness.revision_of(after)})
+def _set_version(connection: Connection, step: int) -> None:
+    """Raise Alembic's version to the newest applied step, which an earlier release may have left out."""
+    if step in readiness.COMPATIBLE_STEPS:
+        update = text("UPDATE ringward.alembic_version SET version_num = :version")
+        connection.execute(update, {"version": readiness.revision_of(step)})
 
 
 def _ensure_revertible(connection: Connection, *, before: int, goal: int) -> None:
@@ -360,14 +421,12 @@ def _escaped(path: Path) -> str:
     return str(path).replace("%", "%%")
 
 
-def _translated(error: DBAPIError) -> AuthzError:
-    """Translate an error of SQLAlchemy into ours."""
-    # SQLAlchemy's error wraps that of its adapter, which wraps the driver's.
-    cause = error.orig.__cause__ if error.orig else None
+def _translated(cause: BaseException) -> AuthzError:
+    """Translate an error of the driver into ours."""
     if isinstance(cause, asyncpg.LockNotAvailableError):
-        return Unavailable("another node is migrating the database, or something else holds its tables, for too long")
+        return Unavailable(_BLOCKED)
     if isinstance(cause, asyncpg.InsufficientPrivilegeError) and not is_row_security(cause):
         return StorageFailed(
             "the user of the database may not do what a migration needs; it must own the schema ringward"
         )
-    return translated(cause or error, place="PostgreSQL", code=ErrorCode.DATASTORE)
+    return translated(cause, place="PostgreSQL", code=ErrorCode.DATASTORE)

@@ -17,9 +17,11 @@ import structlog
 
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
+from ringward.storage.postgres.entry_trigger import LACKS_ENTRY_TRIGGER
 from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_of, translated
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
+from ringward.storage.postgres.pool.pools import Pools
 from ringward.storage.postgres.pool.sessions import MAINTENANCE, Opener
 from ringward.storage.postgres.row_security import row_security_problem
 from ringward.storage.postgres.sequences import Fetch, ensure_sequences
@@ -27,18 +29,22 @@ from ringward.storage.postgres.settings import PostgresSettings, place_of
 
 OLDEST_SERVER = 13
 
+COUNTER_STEP = 2
+"""The migration that ``COUNTER`` needs."""
+
 LEASE_STEP = 12
 """The migration that adds the read lease."""
 
 RENAME_STEP = 14
 """The migration that adds the steps of renames."""
 
-COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14})
-"""The migrations that earlier releases can run on without knowing them.
+WRITES_STEP = 15
+"""The migration that adds the function for writes, and the entries in live rows."""
 
-A node refuses to start if it does not know Alembic's version. So that version stays at the step before these, and only
-``ringward.migrations`` lists them. Old nodes can then restart during an upgrade, and a rollback needs no migration.
-Step 5 raises the version later, with the first write of a timed relationship.
+COMPATIBLE_STEPS = frozenset({4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14})
+"""The migrations that releases up to 0.9.0 applied without raising Alembic's version.
+
+Only ``ringward.migrations`` lists them in the databases and dumps of those releases.
 """
 
 APPLIED_STEPS = "SELECT number, applied_at FROM ringward.migrations"
@@ -61,6 +67,7 @@ Rows whose transaction is no longer listed were collected, so they lie behind th
 
 _UNSAFE_SETTINGS = """
     SELECT current_setting('synchronous_commit') = 'off' AS synchronous_commit,
+           current_setting('server_encoding') AS encoding,
            current_setting('session_replication_role') = 'replica' AS session_replication_role,
            (SELECT source IN ('user', 'database user') FROM pg_settings WHERE name = 'search_path') AS search_path
 """
@@ -80,20 +87,49 @@ async def ensure_ready(fetch: Fetch, *, min_step: int | None = None) -> None:
     Args:
         min_step: The migration that the caller needs, if not the newest.
     """
-    ((server, encoding),) = await fetch(
-        "SELECT current_setting('server_version_num'), current_setting('server_encoding')"
-    )
-    ensure_server_supported(int(server))
-    if encoding not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
-        log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=encoding)
-    await _ensure_no_row_security(fetch)
-    await _ensure_tables(fetch, min_step)
+    await _ensure_server(fetch)
+    step = await current_step(fetch)
+    _ensure_tables(step, min_step)
     (unsafe,) = await fetch(_UNSAFE_SETTINGS)
     for setting, risk in _RISKS.items():
         if unsafe[setting]:
             log.warning("a setting of the database is unsafe", setting=setting, reason=risk)
+    if unsafe["encoding"] not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
+        log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=unsafe["encoding"])
+    if step >= WRITES_STEP and (await fetch(LACKS_ENTRY_TRIGGER))[0][0]:
+        log.warning(
+            "the history loses the grants of deleted relationships, since the trigger entries is missing or was"
+            " disabled; run `ringward repair datastore` as the owner of the tables"
+        )
     await _ensure_counter(fetch)
     await ensure_sequences(fetch)
+
+
+async def ensure_ready_to_migrate(settings: PostgresSettings) -> None:
+    """Raise as the store would when it opens, except for the version of the tables, which must exist."""
+    pools = await Pools.open(settings)
+    try:
+        fetch = pools.writer.fetch
+        await _ensure_server(fetch)
+        if await current_step(fetch) >= COUNTER_STEP:
+            await _ensure_counter(fetch)
+        await ensure_sequences(fetch)
+        await ensure_replica_shows_all_rows(pools)
+    finally:
+        await pools.close()
+
+
+async def ensure_replica_shows_all_rows(pools: Pools) -> None:
+    """Raise StorageFailed if row-level security applies on the replica, whose URI may name another role."""
+    # A replica that cannot be asked does not stop a start. If its reads fail later, the writer answers.
+    if pools.reader is pools.writer or not pools.reader.counts.opened:
+        return
+    try:
+        problem = await row_security_problem(pools.reader.fetch)
+    except (Unavailable, StorageFailed):
+        return
+    if problem:
+        raise StorageFailed(f"on the replica, {problem}")
 
 
 def ensure_server_supported(version: int) -> None:
@@ -155,13 +191,18 @@ def migration_advice(current: int) -> str:
     return f"the database is at migration {current} of {max(step_files())}; run `ringward migrate up`"
 
 
+async def _ensure_server(fetch: Fetch) -> None:
+    ((version,),) = await fetch("SELECT current_setting('server_version_num')")
+    ensure_server_supported(int(version))
+    await _ensure_no_row_security(fetch)
+
+
 async def _ensure_no_row_security(fetch: Fetch) -> None:
     if problem := await row_security_problem(fetch):
         raise StorageFailed(problem)
 
 
-async def _ensure_tables(fetch: Fetch, min_step: int | None) -> None:
-    current = await current_step(fetch)
+def _ensure_tables(current: int, min_step: int | None) -> None:
     known = max(step_files())
     if current < (min_step or known):
         raise StorageFailed(f"{migration_advice(current)}, or start with database.auto_migrate")
@@ -237,6 +278,15 @@ async def is_migrated(settings: PostgresSettings) -> bool:
     async with _fetching(settings) as fetch:
         await _ensure_no_row_security(fetch)
         return await has_current_tables(fetch)
+
+
+async def has_tables(settings: PostgresSettings) -> bool:
+    """Return whether any migration is applied.
+
+    Raises as ``open_connection``.
+    """
+    async with _fetching(settings) as fetch:
+        return await current_step(fetch) > 0
 
 
 async def predates_lease(settings: PostgresSettings) -> bool:

@@ -32,20 +32,22 @@ from ringward.storage.postgres.admin.lowering import (
 )
 from ringward.storage.postgres.admin.readiness import (
     COUNTER,
+    COUNTER_STEP,
+    NEWER_TABLES,
+    WRITES_STEP,
     current_step,
     migration_advice,
     open_connection,
     step_files,
 )
+from ringward.storage.postgres.entry_trigger import ADD_ENTRY_TRIGGER, LACKS_ENTRY_TRIGGER
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
-from ringward.storage.postgres.lease_fence import ADD_FENCE, LACKING_FENCE
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
-from ringward.storage.postgres.rename_fence import ADD_RENAME_FENCE, LACKING_RENAME_FENCE
 from ringward.storage.postgres.sequences import lagging_sequences, set_sequences
 from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS, RETRY_WHILE_LOCKED
+from ringward.storage.postgres.truncation import ADD_TRIGGERS, LACKING_TRIGGERS
 
 MARGIN = 1000
 """How far beyond the newest id the counter is brought; tokens that clients hold may lie a little ahead of it."""
@@ -61,12 +63,9 @@ _UNUSED_S = 10.0  # for which no node may have written
 _PAUSE_S = 0.2
 
 # A dump of an earlier release can be repaired before it is migrated. These are the migrations that each part needs.
-_MIN_STEP = 2
 _MIN_STEP_TO_LOWER = 5
 _MIN_STEP_FOR_TRIGGERS = 9
 _MIN_STEP_FOR_MOMENT = 10
-_MIN_STEP_FOR_LEASE = 12
-_MIN_STEP_FOR_RENAMES = 14
 
 _COUNTER = f"""
 SELECT next_id, newest_id, pg_snapshot_xmin(pg_current_snapshot())::text::numeric AS running_from,
@@ -184,7 +183,7 @@ class Repair:
         Raises StorageFailed or Unavailable.
         """
         async with self._connection() as connection:
-            await _ensure_step(connection, _MIN_STEP)
+            await _ensure_step(connection, COUNTER_STEP)
             return await self._counter(connection)
 
     async def missing_migration(self) -> str | None:
@@ -242,8 +241,7 @@ class Repair:
                 return {}
             lacking = {
                 "TRUNCATE": [name for (name,) in await connection.fetch(LACKING_TRIGGERS)],
-                "the read lease": await _lacking_fence(connection),
-                "renames": await _lacking_rename_fence(connection),
+                "the history": ["ringward.tuples"] if await _lacks_entry_trigger(connection) else [],
             }
         return {purpose: tables for purpose, tables in lacking.items() if tables}
 
@@ -256,10 +254,8 @@ class Repair:
             _ensure_primary(connection)
             await _change_triggers(connection, ADD_TRIGGERS)
             with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
-                if await _lacking_fence(connection):
-                    await _change_triggers(connection, RETRY_WHILE_LOCKED.format(ADD_FENCE))
-                if await _lacking_rename_fence(connection):
-                    await _change_triggers(connection, RETRY_WHILE_LOCKED.format(ADD_RENAME_FENCE))
+                if await _lacks_entry_trigger(connection):
+                    await _change_triggers(connection, ADD_ENTRY_TRIGGER)
         lacking = await self.lacking_triggers()
         return [*dict.fromkeys(table for tables in lacking.values() for table in tables)]
 
@@ -361,16 +357,8 @@ class Repair:
             connection.terminate()
 
 
-async def _lacking_fence(connection: PooledConnection) -> Sequence[str]:
-    if await current_step(connection.fetch) < _MIN_STEP_FOR_LEASE:  # the migration will add it
-        return []
-    return [name for (name,) in await connection.fetch(LACKING_FENCE)]
-
-
-async def _lacking_rename_fence(connection: PooledConnection) -> Sequence[str]:
-    if await current_step(connection.fetch) < _MIN_STEP_FOR_RENAMES:  # the migration will add it
-        return []
-    return [name for (name,) in await connection.fetch(LACKING_RENAME_FENCE)]
+async def _lacks_entry_trigger(connection: PooledConnection) -> bool:
+    return await current_step(connection.fetch) >= WRITES_STEP and await connection.fetchval(LACKS_ENTRY_TRIGGER)
 
 
 async def _change_triggers(connection: PooledConnection, statement: str) -> None:
@@ -407,6 +395,8 @@ async def _ensure_step(connection: PooledConnection, needed: int) -> None:
     step = await current_step(connection.fetch)
     if step < needed:
         raise StorageFailed(f"{migration_advice(step)}, and then the repair again")
+    if step > (known := max(step_files())):
+        raise StorageFailed(NEWER_TABLES.format(found=step, known=known))
 
 
 async def _ensure_no_writes(connection: PooledConnection) -> None:

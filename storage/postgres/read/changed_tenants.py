@@ -23,12 +23,7 @@ from ringward.storage.postgres.read.unseen import NEXT_ID, unseen_rows
 from ringward.storage.postgres.snapshots import text_of, trimmed
 from ringward.storage.versions import MAX_WRITES_BETWEEN, StoreHead
 
-# A running node meets a table without the column if the dump of an earlier release is restored. The name ``written_by``
-# then resolves to the outer null, so the statement finds nothing and does not fail.
-_SCHEMA_WRITES = """(
-    SELECT stored.* FROM (SELECT NULL::xid8 AS written_by) AS unmigrated,
-        LATERAL (SELECT tenant, written_by AS id, xmin AS stored_by FROM ringward.schemas) AS stored
-) AS schema_writes"""
+_SCHEMA_WRITES = "(SELECT tenant, written_by AS id, xmin AS stored_by FROM ringward.schemas) AS schema_writes"
 
 SCHEMA_TRIGGER = """(
     SELECT xmin::text FROM pg_trigger

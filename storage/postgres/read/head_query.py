@@ -43,7 +43,7 @@ from ringward.storage.postgres.read.changed_tenants import (
 from ringward.storage.postgres.read.lease import LEASE, parse_lease
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.read.unseen import unseen_transactions
-from ringward.storage.postgres.rename_fence import RENAME_LOG
+from ringward.storage.postgres.rename_log import RENAME_LOG
 from ringward.storage.postgres.row_security import HIDES_ROWS, rows_hidden
 from ringward.storage.postgres.snapshots import (
     LIVE,
@@ -246,7 +246,6 @@ class HeadRows:
 
     Attributes:
         schema_trigger: See ``HeadCursor.trigger``.
-        is_lease_suspended: See ``LeaseReading``.
         timeline: None if the server refuses writes.
         id_offset: As stored on the server.
         files: See ``truncation.FILES``.
@@ -272,7 +271,7 @@ class HeadRows:
             self._truncated_from = max(place for kind, place in self._rows if kind in (_TUPLE, _ATTRIBUTE))
         self._newest_schema_write: int = of_schemas[6] or 0
         self.schema_trigger: str = of_schemas[0] or ""
-        self._lease, self.is_lease_suspended = parse_lease(of_schemas[1])
+        self._lease = parse_lease(of_schemas[1])
         self.timeline: str | None = self._head[0]
         self.id_offset = int(self._head[3])
         self.files: int = self._head[7]

@@ -35,7 +35,6 @@ from ringward.storage.base import Head
 from ringward.storage.lease import ReadLease
 from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.errors import cause_of, writer_read_only
-from ringward.storage.postgres.lease_fence import FENCE_MISSING
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.position import POSITION, POSITION_BY_SESSION
 from ringward.storage.postgres.read.head_query import CLOCK, WRITABLE_TIMELINE, HeadRows, head_query
@@ -65,7 +64,6 @@ class HeadReader:
         former_timeline: The timeline before the present one; empty if there was none.
         id_offset: What is added to stored transaction ids to get those that callers know; 0 unless a repair has lowered
             them (``admin/repair.py``).
-        is_lease_suspended: See ``LeaseReading``; as last read.
         reads: How many head reads there were.
         reads_s: How long they took together.
     """
@@ -89,7 +87,6 @@ class HeadReader:
         self._by_session_until = -inf  # until when POSITION_BY_SESSION is used instead
         self._files: int | None = None  # the digest ``truncation.FILES``, as last examined
         self._has_schema_trigger = True
-        self.is_lease_suspended = False
 
     async def read_head(
         self, previous: StoreHead | None, tenants: Mapping[str, Snapshot | None], due: Mapping[str, float] = NONE_DUE
@@ -265,7 +262,7 @@ class HeadReader:
         if rows.files != files:
             await self.examine_files()
             return await self._query(previous, tenants, due)
-        self._warn_of_missing_triggers(rows)
+        self._warn_of_missing_trigger(rows)
         # Other pooled connections may still lead to the former primary.
         if self.timeline and self.timeline != rows.timeline:
             self.former_timeline = self.timeline
@@ -278,16 +275,13 @@ class HeadReader:
         epochs = await self.epochs.at_head(self._writer.fetch, head.timeline, head.snapshot)
         return update._replace(head=head._replace(epochs=epochs, last_write_time=self.epochs.last_write_time))
 
-    def _warn_of_missing_triggers(self, rows: HeadRows) -> None:
+    def _warn_of_missing_trigger(self, rows: HeadRows) -> None:
         if self._has_schema_trigger and not rows.schema_trigger:
             log.warning(
                 "checks are slower, since the trigger that records schema writes is missing or was disabled;"
-                " run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
+                " run `ringward repair datastore` as the owner of the tables"
             )
         self._has_schema_trigger = bool(rows.schema_trigger)
-        if rows.is_lease_suspended and not self.is_lease_suspended:
-            log.warning("the read lease is not used", reason=FENCE_MISSING)
-        self.is_lease_suspended = rows.is_lease_suspended
 
     async def _fetch(self, statement: str, *arguments: object) -> Sequence[asyncpg.Record]:
         """Run a statement that contains ``POSITION``; fall back to ``POSITION_BY_SESSION`` if that is refused."""

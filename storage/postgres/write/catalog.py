@@ -22,7 +22,7 @@ from ringward.storage.history.entries import SCHEMA_ENTRIES, stored_versions
 from ringward.storage.history.retention import IS_MARK
 from ringward.storage.postgres.pool.pools import Pools
 from ringward.storage.postgres.read.heads import HeadReader
-from ringward.storage.postgres.rename_fence import ERA
+from ringward.storage.postgres.rename_log import ERA
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
 from ringward.storage.postgres.write.locks import locks_on_tenant

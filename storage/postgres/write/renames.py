@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncpg
 
-from ringward.model.errors import FailedPrecondition
 from ringward.model.renames.log import RenameLog, RenameStep, name_in_use, rename_log_of
-from ringward.storage.postgres.rename_fence import LACKING_RENAME_FENCE, READ_RENAME_LOG
+from ringward.storage.postgres.rename_log import READ_RENAME_LOG
 from ringward.storage.postgres.snapshots import LIVE
 from ringward.storage.postgres.write.changes import PLAN_FOR_FILTERS
-from ringward.storage.postgres.write.schedule import MAINTAINS_TIMES
+from ringward.storage.postgres.write.filters import ON_EXPIRY
 from ringward.storage.postgres.write.transaction_record import TransactionRecord
 from ringward.storage.renames.rows import NamePlace, places_of
 
@@ -22,16 +21,11 @@ async def read_rename_log(connection: asyncpg.Connection, tenant: str) -> Rename
 async def apply_step(connection: asyncpg.Connection, record: TransactionRecord, step: RenameStep) -> None:
     """Delete the rows of the dropped names, and copy rows to the filled ones.
 
-    Raises FailedPrecondition if a name that is to be filled has rows, or if the fence is missing.
+    Raises FailedPrecondition if a name that is to be filled has rows.
     """
     tenant = record.tenant
     has_times = record.has_times
-    if step.filled and await connection.fetch(LACKING_RENAME_FENCE):
-        raise FailedPrecondition(
-            "a rename needs the triggers that refuse the writes of earlier releases, which are missing or were"
-            " disabled; run `ringward migrate up` and `ringward repair datastore` as the owner of the tables"
-        )
-    await connection.execute(PLAN_FOR_FILTERS + (MAINTAINS_TIMES if has_times else ""))
+    await connection.execute(PLAN_FOR_FILTERS)
     for change in step.filled:
         for place in places_of(change.name, has_times=has_times):
             if await connection.fetch(_any_row(place), tenant, change.name.entity_type, change.name.name):
@@ -57,7 +51,7 @@ def _any_row(place: NamePlace) -> str:
 
 def _expiry(place: NamePlace) -> str:
     table = f"ringward.{place.table.name}"
-    return f"UPDATE {table} SET expired = pg_current_xact_id(){place.on_expiry} WHERE {_rows(place)}"  # noqa: S608
+    return f"UPDATE {table} SET expired = pg_current_xact_id(){ON_EXPIRY[place.table.name]} WHERE {_rows(place)}"  # noqa: S608
 
 
 def _copy(place: NamePlace) -> str:

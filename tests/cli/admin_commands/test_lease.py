@@ -124,6 +124,8 @@ def test_the_lease_is_off_in_tables_of_an_earlier_release_but_unknown_without_ta
 def test_a_lease_that_outlived_the_record_of_its_migration_is_not_called_off(run, database, databases):
     asyncio.run(interrupt_lowering(database))
     name = database.rpartition("/")[2].partition("?")[0]
+    asyncio.run(migrations_of(settings_of(database)).down())
+    databases.server.execute("UPDATE ringward.alembic_version SET version_num = '0003'", name)
     databases.server.execute("DELETE FROM ringward.migrations WHERE number > 9", name)
     result = run("lease", "set", "0", "--database-uri", database)
     assert result.exit_code == 2

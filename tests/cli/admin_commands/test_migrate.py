@@ -39,6 +39,7 @@ STEPS = (
     "0012_read_lease.py",
     "0013_changed_types.py",
     "0014_renames.py",
+    "0015_writes.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
@@ -87,7 +88,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 
     down = run("migrate", "down", at)
     assert (down.exit_code, down.stdout) == (0, said("taken back", LAST))
-    assert "forget finished renames" in down.stderr
+    assert "No data is lost." in down.stderr
     assert run("migrate", "up", at, "--target", str(len(STEPS))).stdout == said("applied", LAST)
     reset = run("migrate", "reset", at, "--yes")
     assert (reset.exit_code, reset.stdout) == (0, said("taken back", *reversed(STEPS)))
@@ -98,6 +99,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 def test_down_warns_only_of_what_its_steps_lose(uri: str) -> None:
     at = f"--database-uri={uri}"
     assert run("migrate", "up", at).exit_code == 0
+    assert "No data is lost." in run("migrate", "down", at).stderr
     assert "forget finished renames" in run("migrate", "down", at).stderr
     assert "No data is lost." in run("migrate", "down", at, "--target=7").stderr
     assert "snap tokens" in run("migrate", "down", at, "--target=4").stderr
@@ -112,9 +114,9 @@ def test_down_warns_only_of_what_its_steps_lose(uri: str) -> None:
 @pytest.mark.extended
 def test_steps_above_one_that_an_earlier_release_has_reverted_are_pending(uri: str, tmp_path: Path) -> None:
     at = f"--database-uri={uri}"
-    assert run("migrate", "up", at).exit_code == 0
-    with started("migrate", "down", at, "--target=4", home=tmp_path, code=program_of("0.6.0")) as old:
-        assert old.wait(timeout=PATIENCE_S) == 0
+    for release, words in (("0.9.0", ["up"]), ("0.6.0", ["down", "--target=4"])):
+        with started("migrate", *words, at, home=tmp_path, code=program_of(release)) as old:
+            assert old.wait(timeout=PATIENCE_S) == 0
     assert pending(at) == list(STEPS[4:])
     assert "The history of all tenants is deleted." in run("migrate", "down", at).stderr
 
@@ -244,13 +246,14 @@ def test_repair_adds_the_trigger_that_a_table_lacks_if_its_owner_runs_it(server:
     run("migrate", "up", f"--database-uri={uri}")
     name = uri.rpartition("/")[2]
     server.execute("DROP TRIGGER reset ON ringward.tuples; ALTER TABLE ringward.schemas DISABLE TRIGGER ALL", name)
+    server.execute("DROP TRIGGER entries ON ringward.tuples", name)
     server.execute(f"CREATE ROLE reader_{name} LOGIN IN ROLE pg_read_all_data")
 
     def repair(*options, user="postgres"):
         result = run("repair", "datastore", f"--database-uri={uri.replace('postgres@', f'{user}@')}", *options)
         return " ".join(result.output.split())
 
-    lacking = "TRUNCATE: 2 tables without the trigger for the read lease: 1 tables without the trigger for renames: 1"
+    lacking = "TRUNCATE: 2 tables without the trigger for the history: 1"
     assert repair("--dry-run").endswith(f"{lacking} dry run: nothing was changed")
     assert "to ringward.tuples, ringward.schemas, run the repair as their owner" in repair(user=f"reader_{name}")
     assert f"{lacking} added the trigger" in repair()

@@ -200,8 +200,8 @@ async def test_routine_work_is_never_failing_and_does_not_page(tmp_path, databas
 
 
 @pytest.mark.extended
-async def test_an_upgrade_is_never_failing_on_upgraded_nodes_and_fires_no_alert(tmp_path, database):
-    site = await went_well(rolling_restart, tmp_path, database, program=program_of(NEWEST))
+async def test_an_upgrade_is_never_failing_on_upgraded_nodes_and_fires_no_alert(tmp_path, database_without_tables):
+    site = await went_well(rolling_restart, tmp_path, database_without_tables, program=program_of(NEWEST))
     await asyncio.to_thread(site.verify_alerts)
 
 

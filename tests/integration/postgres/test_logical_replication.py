@@ -1,4 +1,4 @@
-"""Moving to a server that logical replication has filled, and times in a database that is published."""
+"""Moving to a server that logical replication has filled."""
 
 import asyncio
 from contextlib import asynccontextmanager
@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import asyncpg
 import pytest
 
-from ringward.model.errors import FailedPrecondition, StorageFailed
+from ringward.model.errors import StorageFailed
 from ringward.model.periods import Period
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.settings import PostgresSettings
@@ -16,7 +16,8 @@ from tests.support.eventually import eventually
 from tests.support.pipeline import Pipeline, write
 from tests.support.postgres import migrate, postgres_server
 from tests.support.programs import finished
-from tests.support.store_examples import head_of, tuples, tuples_at
+from tests.support.store_examples import tuples
+from tests.support.store_reads import entries
 from tests.support.writes import write_to
 
 OPEN = "entity user {} entity doc { relation viewer @user relation banned @user permission view = viewer }"
@@ -70,7 +71,7 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
         blue.execute("CREATE PUBLICATION moving FOR ALL TABLES")
         green.execute(f"CREATE SUBSCRIPTION moving CONNECTION '{blue.uri()}' PUBLICATION moving")
         async with opened(blue.uri()) as store:
-            await store.lease.begin_change(1)  # the subscriber must pass the lease fence
+            await store.lease.begin_change(1)
             for _ in range(3):
                 await store.schemas.write("t1", OPEN)
             await until_copied(blue, green)
@@ -78,20 +79,18 @@ async def test_a_switch_keeps_times_and_takes_new_schemas_and_writes(tmp_path):
             blue.execute("TRUNCATE ringward.tuples")  # the subscriber must not record a reset of its own
             blue.execute(f"SET session_replication_role = replica; {RESET}")
             await write(store, ANN, "doc:1#banned@user:ann")
-            with pytest.raises(FailedPrecondition, match="subscribers of the publication moving"):
-                await write_to(store, "t1", [TIMED])
-            await store.collect_garbage(0)
-            for server in (blue, green):
-                await until_copied(blue, green)
-                server.execute("SELECT ringward.force_fence()")
+            await write(store, "doc:2#viewer@user:ann")
+            await write_to(store, "t1", [Changeset(tuples_deleted=tuples("doc:2#viewer@user:ann"))])  # moves an entry
             await write_to(store, "t1", [TIMED])
             await store.collect_garbage(0)
+            history = await entries(store, "t1")
         await until_copied(blue, green)
         assert "the subscription moving still brings rows" in repair("--dry-run")
         green.execute("DROP SUBSCRIPTION moving")
         assert "repaired the sequences: history, moments, schedule, schemas, tuples" in repair()
         assert "nothing to repair" in repair()
         async with opened(green.uri()) as store:
+            assert await entries(store, "t1") == history
             node = Pipeline(store)
             assert await node.can("ann", "ben", "cy") == [True, True, False]
             await store.schemas.write("t1", WITH_BANS)
@@ -111,17 +110,3 @@ async def test_a_sequence_that_is_behind_stops_the_start_and_the_write(database,
         with refused:
             await (store.schemas.write("t1", WITH_BANS) if table == "schemas" else write(store, BEN))
         assert (await store.head("t1")).schema_version == version
-
-
-async def test_times_need_no_right_to_execute_functions(database, databases):
-    databases.server.execute("DO $$ BEGIN CREATE ROLE timed LOGIN; EXCEPTION WHEN duplicate_object THEN END $$")
-    for statement in (
-        "REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA ringward FROM PUBLIC",
-        "GRANT USAGE ON SCHEMA ringward TO timed",
-        "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA ringward TO timed",
-    ):
-        await run(database, statement)
-    async with opened(database.replace("postgres@", "timed@")) as store:
-        await write_to(store, "t1", [TIMED])
-        assert await tuples_at(store, await head_of(store)) == [BEN]
-    assert await run(database, "SELECT version_num FROM ringward.alembic_version") == "0005"

@@ -21,11 +21,7 @@ from ringward.storage.reads import EntityRead, Wanted
 from tests.support.current_call import in_call
 from tests.support.documented_sql import statements_with
 from tests.support.eventually import eventually
-from tests.support.patience import PATIENCE_S
 from tests.support.pipeline import Pipeline, write
-from tests.support.postgres import migrate
-from tests.support.programs import started
-from tests.support.releases import program_of
 from tests.support.store_examples import head_of, tuples, tuples_at
 from tests.support.writes import write_to
 
@@ -102,7 +98,7 @@ async def ensure_kept(site):
         f"BEGIN; SAVEPOINT a; TRUNCATE ringward.schemas; ROLLBACK TO a; SAVEPOINT b; {TRUNCATE}; COMMIT",
         f"{AS_REPLICA}; {TRUNCATE}; TRUNCATE ringward.transactions",
         f"ALTER TABLE ringward.tuples DISABLE TRIGGER ALL; {TRUNCATE}; ALTER TABLE ringward.tuples ENABLE TRIGGER ALL",
-        f"SELECT ringward.force_fence(); {TRUNCATE}",
+        f"ALTER TABLE ringward.horizon RENAME snapshot TO fenced_snapshot; {TRUNCATE}",
     ],
 )
 async def test_a_truncation_ends_the_grants_and_all_earlier_states(site, statements):
@@ -284,15 +280,3 @@ async def test_a_truncated_temporary_grant_does_not_return_while_another_is_due(
     snapshot = (await head_of(site.store))._replace(time=now + 1)
     (facts,) = await site.store.read("t1", snapshot, [EntityRead(*row.entity, row.subject, Wanted(("viewer",)))])
     assert not facts.memberships
-
-
-@pytest.mark.extended
-@pytest.mark.parametrize("is_upgraded_again", [False, True])
-async def test_the_reset_works_after_0_6_has_redone_its_last_migration(site, tmp_path, is_upgraded_again):
-    for way in ("down", "up"):
-        with started("migrate", way, f"--database-uri={site.uri}", home=tmp_path, code=program_of("0.6.0")) as old:
-            assert "0009_truncation.py" in old.communicate(timeout=PATIENCE_S)[0]
-    if is_upgraded_again:
-        await asyncio.to_thread(migrate, site.uri)
-    await site.sql.execute(f"{AS_REPLICA}; {DELETE}; {RESET} {RESET}")
-    await ensure_reset(site)

@@ -11,7 +11,7 @@ from tests.support.cluster_load import BALANCED, load_on
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.postgres import postgres_server
-from tests.support.programs import RINGWARD
+from tests.support.programs import RINGWARD, finished
 from tests.support.releases import NEWEST, program_of
 
 pytestmark = pytest.mark.extended
@@ -27,7 +27,10 @@ async def test_each_release_reads_the_tokens_of_the_other(tmp_path, layout):
             for user in ("ann", "eve", "ann"):
                 await site.toggle(user)
             await site.take_tokens()
-            await site.restart(site.nodes)
+            await site.stop(site.nodes, is_crash=False)
+            if site.program == old and layout == "postgres":
+                assert finished("migrate", "down", *site.database.options, home=tmp_path).returncode == 0
+            await site.start()
             await site.check_tokens()
         backup = await site.back_up(site.database.kinds[-1])
         await site.toggle("ann")

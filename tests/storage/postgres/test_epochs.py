@@ -86,14 +86,6 @@ async def test_a_repair_ends_the_epoch_only_if_rows_were_restored_into_the_same_
     assert [*map((await head_of(store)).includes, (kept, lost))] == [True, False]
 
 
-async def test_the_migration_adds_nothing_that_a_clean_restore_of_an_older_dump_would_not_drop(database, other):
-    objects = "SELECT count(*) FROM pg_depend WHERE refobjid = 'ringward'::regnamespace"
-    migrations, before = Migrations(lambda: asyncpg.connect(database)), await other.fetchval(objects)
-    await migrations.down(6)
-    assert await other.fetchval(objects) == before
-    await migrations.up()
-
-
 async def test_an_erasure_that_spans_two_timelines_is_reported_as_incomplete(store, other, monkeypatch):
     monkeypatch.setattr(SubjectEraser, "erase_decisions", lambda _: other.execute(NEW_TIMELINE))
     erasure = Erasure("t1", SubjectMentions(EntityRef("user", "zoe")))

@@ -16,6 +16,7 @@ from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.reads import EntityRead, PageRequest, TupleFilter, Wanted
 from tests.support.documented_sql import statements_with
 from tests.support.patience import PATIENCE_S
+from tests.support.store_reads import changes
 from tests.support.writes import write_to
 
 ANN = SubjectRef("user", "ann")
@@ -94,6 +95,8 @@ async def test_partitioning_keeps_data_and_privileges_and_accepts_writes(partiti
             assert list(page.items) == [row(1), *(row(number) for number in range(3, 20)), row(0)]
             page = await store.read_tuples(tenant, head, TupleFilter(), PageRequest(100, ""))
             assert list(page.items) == [row(number) for number in range(1, 20)]
+            history = await changes(store, tenant)
+            assert [change for change in history if change[1:] == str(row(2))] == [f"-{row(2)}", f"+{row(2)}"]
     finally:
         await store.close()
 

@@ -105,7 +105,7 @@ _LOSSES = {
     4: "The history of all tenants is deleted.",
     7: "After another upgrade, earlier snap tokens can count as lost.",
     14: "Nodes forget finished renames, and accept the schema versions and snap tokens that those have retired.",
-    **dict.fromkeys((5, 6, 8, 9, 10, 11, 12, 13), ""),
+    **dict.fromkeys((5, 6, 8, 9, 10, 11, 12, 13, 15), ""),
 }
 
 _MIGRATE_EPILOG = """\b
@@ -252,7 +252,7 @@ def datastore(database: DatabaseSettings, **given: int) -> None:
     Up to ten million missing ids are used up, and the data stays as it is. If more are missing, the stored ids are
     lowered, which takes a user that owns the tables. Relationships and recent snap tokens are kept either way.
 
-    It also adds the triggers for TRUNCATE and the read lease to tables that lack them, such as new partitions. Nodes
+    It also adds the triggers for TRUNCATE and the history to tables that lack them, such as new partitions. Nodes
     may write meanwhile.
 
     Exit code: 0 on success, 1 on error.

@@ -11,7 +11,7 @@ from ringward.storage.base import Storage
 
 
 def database_findings(storage: Storage, settings: DatabaseSettings) -> Iterator[ClusterFinding]:
-    """Yield the findings about the replica, logins and the triggers of the read lease."""
+    """Yield the findings about the replica and logins."""
     postgres = as_postgres(storage, settings)
     if postgres is None:
         return
@@ -28,12 +28,6 @@ def database_findings(storage: Storage, settings: DatabaseSettings) -> Iterator[
             kind="database_login_failing",
             text="new logins to the database fail; the node's log has the reason",
             advice="Give the node the current password. It works only as long as its open connections last.",
-        )
-    if postgres.is_lease_suspended:
-        yield ClusterFinding(
-            severity="degraded",
-            kind="lease_suspended",
-            text="the read lease is not used, since its triggers are missing; run `ringward repair datastore`",
         )
 
 

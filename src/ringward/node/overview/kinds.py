@@ -69,7 +69,6 @@ FINDING_KINDS: Mapping[str, tuple[str, ...]] = {
     "database_slow": _DEGRADED,
     "lease_too_short": _DEGRADED,
     "lease_unfinished": _DEGRADED,
-    "lease_suspended": _DEGRADED,
     "database_login_failing": _DEGRADED,
     "clock_skew": _DEGRADED,
     "replica_unused": _DEGRADED,

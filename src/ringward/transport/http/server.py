@@ -84,7 +84,7 @@ class HttpServer:
         Raises Unavailable, naming the address and the setting, if that is not possible.
         """
         try:
-            self._socket = _listen(self._host, self._asked_port)
+            self._socket = listening_socket(self._host, self._asked_port)
         except Unavailable as error:
             if not self._setting:
                 raise
@@ -149,7 +149,7 @@ class HttpServer:
         request.abort()
 
 
-def _listen(host: str, port: int) -> socket.socket:
+def listening_socket(host: str, port: int) -> socket.socket:
     """Return a listening socket; as for gRPC, an empty host and ``::`` mean IPv4, and IPv6 where available."""
     wanted = wanted_address(host, port)
     with suppress(AddressValueError):

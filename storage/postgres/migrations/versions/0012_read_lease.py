@@ -1,4 +1,7 @@
-"""Adds the read lease to ``horizon``, and the triggers that refuse earlier releases' writes (``lease_fence.py``).
+"""Adds the read lease to ``horizon``, and the *lease fence*, which refuses writes that don't wait out the lease.
+
+The fence is a trigger on each table with which a write can begin. It fires for a statement that has parameters, in a
+transaction without the setting ``ringward.waits_for_lease``. Step 15 removes it.
 
 As in step 9, there is no new function. The triggers borrow that of the history of ``tenants``, which earlier releases
 never replace, and drop together with its triggers.
@@ -10,13 +13,33 @@ from importlib import import_module
 
 from alembic import op
 
-from ringward.storage.postgres.lease_fence import ADD_FENCE, FENCED_TABLES, LOCK_KEYS
 from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
 
 revision = "0012"
 down_revision = "0011"
 
 _history = import_module("ringward.storage.postgres.migrations.versions.0004_history")
+
+_IS_EARLIER_RELEASE = (
+    "current_setting('ringward.waits_for_lease', true) IS DISTINCT FROM 'on' AND strpos(current_query(), '$1') > 0"
+)
+# A trigger for the statement also refuses a write that changes no row. Writers lock ``transactions`` first.
+_TRIGGERS = {
+    "ringward.transactions": ("INSERT", f"ROW WHEN ({_IS_EARLIER_RELEASE} AND NEW.tenant <> '')"),
+    "ringward.tenants": ("INSERT", f"STATEMENT WHEN ({_IS_EARLIER_RELEASE})"),
+    "ringward.schemas": ("INSERT", f"STATEMENT WHEN ({_IS_EARLIER_RELEASE})"),
+    "ringward.bundles": ("INSERT OR DELETE", f"STATEMENT WHEN ({_IS_EARLIER_RELEASE})"),
+}
+ADD_FENCE = ";".join(
+    f"""
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = '{table}'::regclass AND tgname = 'lease_fence') THEN
+        CREATE TRIGGER lease_fence BEFORE {events} ON {table} FOR EACH {each}
+            EXECUTE FUNCTION ringward.record_tenants();
+    END IF;
+    ALTER TABLE {table} ENABLE ALWAYS TRIGGER lease_fence
+    """
+    for table, (events, each) in _TRIGGERS.items()
+)
 
 _, _RECORD = _history.TRIGGERS["tenants"]
 # The lock is only tried: a write that queued for it would keep its tenant's locks from the writes of this release.
@@ -25,7 +48,7 @@ _, _RECORD = _history.TRIGGERS["tenants"]
 # which a caller could take for "this ban exists already".
 _FENCE_OR_RECORD = f"""
 IF TG_NAME = 'lease_fence' THEN
-    IF pg_try_advisory_xact_lock_shared({LOCK_KEYS}) THEN
+    IF pg_try_advisory_xact_lock_shared(x'72776764'::int, 3) THEN
         IF current_setting('transaction_isolation') <> 'read committed' THEN
             PERFORM FROM ringward.horizon FOR SHARE;
         END IF;
@@ -51,9 +74,9 @@ IF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = 'ringward.horizon'::reg
 END IF
 """
 
-_OUTWAIT_AUTOVACUUM = f"LOCK TABLE ringward.horizon, {', '.join(FENCED_TABLES)} IN SHARE UPDATE EXCLUSIVE MODE"
+_OUTWAIT_AUTOVACUUM = f"LOCK TABLE ringward.horizon, {', '.join(_TRIGGERS)} IN SHARE UPDATE EXCLUSIVE MODE"
 _SHORT_WAITS = "SET LOCAL lock_timeout = '200ms'"  # for locks behind which head reads queue
-_DROP_FENCE = ";".join(f"DROP TRIGGER IF EXISTS lease_fence ON {table}" for table in FENCED_TABLES)
+_DROP_FENCE = ";".join(f"DROP TRIGGER IF EXISTS lease_fence ON {table}" for table in _TRIGGERS)
 
 
 def upgrade() -> None:

@@ -6,8 +6,21 @@ id. The view ``entries`` shows the entries of both tables. No row is rewritten.
 
 The fences of steps 5, 6, 12 and 14 go, since no earlier release starts on these tables. A node of 0.9.0 that is running
 goes on writing, and the triggers record its changes. Its reads of the history would miss the entries in ``tuples``.
-They fail instead, as do its undos and erasures, since the column ``is_deletion`` gets another name.
+They fail instead, as do its undos and erasures, since the column ``is_deletion`` gets another name. The repairs of
+earlier releases don't look at the version, and would add the fences again. They fail since the function that the lease
+fence borrows gets another name too.
+
+Checks must not wait for this step. So on tables that are in use, ``admin/migrating.py`` applies it in parts:
+
+1. ``COLUMNS``, each in its own transaction. One that locked two tables would starve or deadlock with head reads.
+2. ``INDEXES``, concurrently.
+3. ``FENCES``, each in its own transaction.
+4. ``upgrade``, with the change of the version. It skips what the other parts have done, and then stops only writes.
+
+Every part can be repeated, and 0.9.0 runs and starts until the last has committed. The way back is ``downgrade`` with
+the change of the version, and then ``CLEAN_UP``, each in its own transaction.
 """
+# ruff: noqa: SLF001 - this step replaces and restores the SQL of earlier ones
 
 from __future__ import annotations
 
@@ -16,6 +29,8 @@ from importlib import import_module
 
 from alembic import op
 
+from ringward.storage.postgres.admin.indexes import Index
+from ringward.storage.postgres.entry_trigger import ADD_ENTRY_TRIGGER
 from ringward.storage.postgres.horizon import SNAPSHOT_COLUMN
 from ringward.storage.postgres.migrations.write_function import LOCK, RELEASE_ENTRY, WRITE
 from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
@@ -31,17 +46,21 @@ _lease = import_module("ringward.storage.postgres.migrations.versions.0012_read_
 _renames = import_module("ringward.storage.postgres.migrations.versions.0014_renames")
 
 
-def _alone(table: str, statements: str) -> str:
+def _alone(table: str, statements: str, *, if_needed: str = "true") -> str:
     """Return SQL that changes one table, for which it has to wait for all readers.
 
     The first lock waits until autovacuum has given way. Head reads queue behind the second, so that wait is short.
     """
-    return RETRY_WHILE_LOCKED.format(f"""
+    return RETRY_WHILE_LOCKED.format(f"""IF {if_needed} THEN
         LOCK TABLE ringward.{table} IN SHARE UPDATE EXCLUSIVE MODE;
         SET LOCAL lock_timeout = '200ms';
         LOCK TABLE ringward.{table} IN ACCESS EXCLUSIVE MODE;
-        {statements}
-    """)
+        {statements};
+    END IF""")
+
+
+def _has_trigger(table: str, condition: str) -> str:
+    return f"EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'ringward.{table}'::regclass AND {condition})"
 
 
 _HISTORY_TRIGGER = """
@@ -49,40 +68,62 @@ DROP TRIGGER IF EXISTS history ON ringward.transactions;
 CREATE CONSTRAINT TRIGGER history AFTER INSERT ON ringward.transactions INITIALLY DEFERRED
     FOR EACH ROW {} EXECUTE FUNCTION ringward.record_transactions()
 """
-_COLUMNS = (
+COLUMNS = (
     _alone(
         "tuples",
-        """ALTER TABLE ringward.tuples ADD IF NOT EXISTS written_at timestamptz,
-        ADD IF NOT EXISTS caller text COLLATE "C", ADD IF NOT EXISTS request_id text COLLATE "C",
-        ADD IF NOT EXISTS reason text""",
+        """ALTER TABLE ringward.tuples ADD written_at timestamptz,
+        ADD caller text COLLATE "C", ADD request_id text COLLATE "C", ADD reason text""",
+        if_needed="""NOT EXISTS (
+            SELECT FROM pg_attribute WHERE attrelid = 'ringward.tuples'::regclass AND attname = 'written_at'
+        )""",
     ),
     _alone(
         "transactions",
-        f"""ALTER TABLE ringward.transactions ADD IF NOT EXISTS attempt bigint,
+        f"""ALTER TABLE ringward.transactions ADD IF NOT EXISTS attempt uuid,
         ADD IF NOT EXISTS only_adds boolean NOT NULL DEFAULT false, ADD IF NOT EXISTS deleted_items integer[];
         {_HISTORY_TRIGGER.format("WHEN (NOT NEW.only_adds)")}""",
+        if_needed="NOT " + _has_trigger("transactions", "tgname = 'history' AND tgqual IS NOT NULL"),
     ),
 )
 # The rows of a transaction have the same key in the first index, which stores it only once.
-_INDEXES = (
-    "CREATE INDEX IF NOT EXISTS tuples_by_time ON ringward.tuples (tenant, written_at) WHERE written_at IS NOT NULL",
-    "CREATE UNIQUE INDEX IF NOT EXISTS transactions_by_attempt ON ringward.transactions (attempt)"
-    " WHERE attempt IS NOT NULL",
+INDEXES = (
+    Index("tuples", "by_time", "(tenant, written_at) WHERE written_at IS NOT NULL"),
+    Index("transactions", "by_attempt", "(attempt) WHERE attempt IS NOT NULL", is_unique=True),
 )
-_FENCES = tuple(
-    _alone(table, ";".join(f"DROP TRIGGER IF EXISTS {name} ON ringward.{table}" for name in names))
+FENCES = tuple(
+    _alone(
+        table,
+        ";".join(f"DROP TRIGGER IF EXISTS {name} ON ringward.{table}" for name in names),
+        if_needed=_has_trigger(table, f"tgname IN ({', '.join(map(repr, names))})"),
+    )
     for table, names in {
-        "transactions": ("lease_fence", "rename_fence"),
-        "tenants": ("lease_fence",),
-        "schemas": ("lease_fence", "rename_fence"),
-        "bundles": ("lease_fence",),
         "schedule": ("fence",),
+        "tenants": ("lease_fence",),
+        "bundles": ("lease_fence",),
+        "schemas": ("lease_fence", "rename_fence"),
+        "transactions": ("lease_fence", "rename_fence"),
     }.items()
 )
+# 0.9.0 expects the fence of step 5 to be closed in a database with times.
+CLEAN_UP = (
+    _alone(
+        "transactions",
+        f"""{_HISTORY_TRIGGER.format("")};
+        ALTER TABLE ringward.transactions DROP attempt, DROP only_adds, DROP deleted_items""",
+    ),
+    _alone(
+        "horizon",
+        "PERFORM ringward.force_fence()",
+        if_needed=f"({SNAPSHOT_COLUMN}) = 'snapshot' AND EXISTS (SELECT FROM ringward.schedule)",
+    ),
+)
 
-# No write may run a trigger while its function and the table are changed. Writers lock ``transactions`` first.
+# No write may run a trigger while its function and the table are changed. Writers lock ``transactions`` first, and
+# readers lock the view before the history.
+_WRITTEN_TABLES = ", ".join(f"ringward.{table}" for table in (*_history.TRIGGERS, "tuples", "schedule"))
 _STOP_WRITES = RETRY_WHILE_LOCKED.format(f"""
-LOCK TABLE {", ".join(f"ringward.{table}" for table in (*_history.TRIGGERS, "tuples"))} IN SHARE ROW EXCLUSIVE MODE;
+LOCK TABLE {_WRITTEN_TABLES} IN SHARE ROW EXCLUSIVE MODE;
+DROP VIEW IF EXISTS ringward.entries;
 LOCK TABLE ringward.history IN ACCESS EXCLUSIVE MODE
 """)
 
@@ -105,10 +146,6 @@ BEGIN
     END IF;
     RETURN NULL;
 END $$
-"""
-_MOVE_TRIGGER = """
-CREATE TRIGGER entries AFTER UPDATE ON ringward.tuples REFERENCING OLD TABLE AS old_rows NEW TABLE AS new_rows
-    EXECUTE FUNCTION ringward.move_entries()
 """
 # The view names no column with transaction ids, since a repair could then no longer rewrite it.
 _VIEW = f"""
@@ -161,16 +198,17 @@ _IN_COLUMN_LIST = re.compile(r"(INSERT INTO ringward\.history \([^)]*)is_deletio
 
 def upgrade() -> None:
     """Add the columns, the indexes, the view and the functions, and remove the fences."""
-    for statement in (*_COLUMNS, *_INDEXES, *_FENCES, _STOP_WRITES):
+    for statement in (_STOP_WRITES, *COLUMNS, *(index.creation for index in INDEXES), *FENCES):
         op.execute(statement)
     for table, body in _BODIES.items():
         _replace_body(table, _IN_COLUMN_LIST.sub(r"\1was_deleted", body))
     for statement in (
         "DROP FUNCTION ringward.fence_schedule, ringward.fence, ringward.force_fence",
+        "ALTER FUNCTION ringward.record_tenants RENAME TO record_tenant_changes",
         "ALTER TABLE ringward.history RENAME is_deletion TO was_deleted",
         _RAISE_IDS,
         _MOVE_ENTRIES,
-        _MOVE_TRIGGER,
+        ADD_ENTRY_TRIGGER,
         _VIEW,
         LOCK,
         WRITE,
@@ -180,35 +218,34 @@ def upgrade() -> None:
 
 
 def downgrade() -> None:
-    """Copy the entries of the live rows to the history, and restore the state after step 14.
+    """Copy the entries of the live rows to the history, and restore what 0.9.0 needs.
 
-    Writes wait while the entries are copied.
+    Writes wait while the entries are copied. The rows must lose their entries in the same transaction, or another
+    upgrade would show those twice. That is its last statement, and the only one for which checks wait.
     """
     for statement in (
         _STOP_WRITES,
         _COPY_ENTRIES.format("ringward.tuples"),
-        "DROP VIEW ringward.entries",
         "ALTER TABLE ringward.history RENAME was_deleted TO is_deletion",
+        "ALTER FUNCTION ringward.record_tenant_changes RENAME TO record_tenants",
+    ):
+        op.execute(statement)
+    for table, body in _BODIES_OF_STEP_14.items():
+        _replace_body(table, body)
+    for statement in (
         _replication._FORCE_FENCE,
         _replication._FENCE,
         _replication._TRIGGER_FUNCTION,
         "CREATE TRIGGER fence BEFORE INSERT ON ringward.schedule EXECUTE FUNCTION ringward.fence_schedule()",
         "REVOKE EXECUTE ON FUNCTION ringward.force_fence, ringward.fence_schedule FROM PUBLIC",
-        RETRY_WHILE_LOCKED.format(f"{_lease.ADD_FENCE}; {_renames.ADD_RENAME_FENCE}"),
+        f"DO $$ BEGIN {_lease.ADD_FENCE}; {_renames.ADD_FENCE}; END $$",
         _alone(
             "tuples",
             """DROP FUNCTION ringward.move_entries, ringward.write, ringward.lock CASCADE;
             ALTER TABLE ringward.tuples DROP written_at, DROP caller, DROP request_id, DROP reason""",
         ),
-        _alone(
-            "transactions",
-            f"""{_HISTORY_TRIGGER.format("")};
-            ALTER TABLE ringward.transactions DROP attempt, DROP only_adds, DROP deleted_items""",
-        ),
     ):
         op.execute(statement)
-    for table, body in _BODIES_OF_STEP_14.items():
-        _replace_body(table, body)
 
 
 def _replace_body(table: str, body: str) -> None:

@@ -1,7 +1,6 @@
 """Holds the migration steps, which run in the order of their numbers.
 
-A step that has been released is never changed. Earlier releases can run on the steps from 4 on; see
-``COMPATIBLE_STEPS`` in ``postgres/admin/readiness.py``.
+A step that has been released is never changed.
 
     0001, 0002   the tables of the data; the writer's identity and the offset of transaction ids
     0003         the decision log
@@ -13,6 +12,7 @@ A step that has been released is never changed. Earlier releases can run on the 
     0012         the read lease, and the triggers that refuse the writes of earlier releases while it is on
     0013         the entity types that a large transaction has changed
     0014         the steps of renames, and the triggers that refuse the writes of earlier releases during one
+    0015         the function for writes, and entries of the history in live rows; removes those triggers and the fence
 
 Start at 0001_tables.py.
 """

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 
-import asyncpg
 import pytest
 
 from ringward.model.tuples import SubjectRef
@@ -52,22 +51,6 @@ async def test_everything_works_with_more_callers_than_connections_of_the_server
     async with asyncio.timeout(PATIENCE_S), asyncio.TaskGroup() as group:
         for n in range(12):
             group.create_task(work(f"t{n}"))
-
-
-async def test_only_this_release_passes_the_lease_fence_in_a_shared_session(database, databases):
-    with pooled(databases.server, connections=1) as by_way:
-        uri = by_way.uri(database.rpartition("/")[2])
-        store = await PostgresStorage.open(PostgresSettings(uri, is_behind_pooler=True))
-        old = await asyncpg.connect(uri, statement_cache_size=0)
-        try:
-            await store.lease.begin_change(50)
-            await store.schemas.write("t1", "entity user {}")
-            await old.execute("BEGIN")
-            with pytest.raises(asyncpg.PostgresError, match="too old to write"):
-                await old.execute("INSERT INTO ringward.transactions (tenant) VALUES ($1)", "t1")
-        finally:
-            await old.close()
-            await store.close()
 
 
 _SETTINGS = (

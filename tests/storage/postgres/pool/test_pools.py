@@ -12,10 +12,8 @@ import pytest
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, StorageFailed, Unavailable
 from ringward.storage.postgres.errors import is_lost_connection
-from ringward.storage.postgres.lease_fence import MARK
 from ringward.storage.postgres.pool.idle_connections import IdleConnections
 from ringward.storage.postgres.pool.pools import Pool
-from ringward.storage.postgres.rename_fence import RENAME_MARK
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.eventually import eventually, wait_until
 from tests.support.patience import NEVER_S, PATIENCE_S
@@ -413,7 +411,7 @@ async def test_a_transaction_of_a_direct_session_sets_only_its_marks(pool: Pool)
         async with pool.transaction():
             pass
         await asyncio.sleep(0)
-    assert sent == [f"BEGIN ISOLATION LEVEL READ COMMITTED;{MARK};{RENAME_MARK};", "COMMIT"]
+    assert sent == ["BEGIN ISOLATION LEVEL READ COMMITTED;", "COMMIT"]
 
 
 async def test_a_transaction_the_server_gave_up_may_be_tried_again(pool: Pool) -> None:

@@ -107,25 +107,23 @@ async def test_schemas_that_bypass_the_trigger_may_change_any_tenant(store, conn
     assert await changed() == {"t1"}
 
 
-@pytest.mark.slow
-async def test_earlier_tables_work_with_a_warning_until_they_are_migrated(store, migrations):
-    """As after the dump of an earlier release was restored under a running node."""
+async def test_without_the_trigger_heads_stay_exact_with_a_warning(store, connection, database):
     changed = await follow(store)
-    await migrations.down(9)
+    await connection.execute("ALTER TABLE ringward.schemas DISABLE TRIGGER written_by")
     with capture_logs() as logs:
         for _ in range(2):
             version = await store.schemas.write("t1", "")
             assert await changed() is None
             assert (await store.head("t1")).schema_version == version
-    assert sum("ringward migrate up" in entry["event"] for entry in logs) == 1
-    await migrations.up()
+    assert sum("ringward repair datastore" in entry["event"] for entry in logs) == 1
+    assert await Repair(PostgresSettings(database)).add_triggers() == []
     await changed()
     await store.schemas.write("t1", "")
     assert await changed() == {"t1"}
 
 
 @pytest.mark.extended
-async def test_writes_go_on_while_the_migration_waits_for_a_reader_of_schemas(store, connection, migrations):
+async def test_writes_go_on_while_the_migration_waits_for_a_reader_of_schemas(pool, connection, migrations):
     """The reader is a dump, or a node that is about to write a schema."""
     await migrations.down(8)
     is_waiting = "SELECT count(*) FROM pg_locks WHERE pg_backend_pid() = ANY (pg_blocking_pids(pid))"
@@ -133,7 +131,7 @@ async def test_writes_go_on_while_the_migration_waits_for_a_reader_of_schemas(st
         await connection.execute("LOCK ringward.schemas IN ACCESS SHARE MODE")
         group.create_task(migrations.up())
         await eventually(partial(connection.fetchval, is_waiting))
-        await write_to(store, "t1", [])
+        await pool.fetch(_WRITE_DATA, 1)
         await connection.execute(_WRITE_SCHEMAS, 1)
 
 
