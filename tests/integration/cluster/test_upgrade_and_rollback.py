@@ -1,7 +1,7 @@
 """Three nodes go from the last release to the current code and back, one at a time and under load, and lose nothing.
 
-The steps are those of docs/reference/upgrades.md. The read lease is turned on while the releases are mixed.
-Temporary grants start and end throughout. The old release first gives another tenant a long past.
+The steps are those of docs/reference/upgrades.md. The read lease is on throughout, and so is a rename of the
+relation that the load grants. Temporary grants start and end. The old release first gives another tenant a long past.
 """
 
 import asyncio
@@ -9,6 +9,7 @@ import json
 import re
 from collections import defaultdict
 from contextlib import asynccontextmanager
+from functools import partial
 
 import asyncpg
 import grpc
@@ -21,17 +22,21 @@ from ringward.storage.postgres.admin.readiness import APPLIED_STEPS, step_files
 from tests.integration.cluster import aged_tenant, temporary_grants
 from tests.integration.cluster.temporary_grants import temporary_grants_on
 from tests.support.client import TENANT
-from tests.support.cluster_load import BALANCED, SCHEMA, client_of, load_on
+from tests.support.cluster_load import BALANCED, SCHEMA, Load, client_of, load_on
 from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, addresses, fleet_of
 from tests.support.patience import PATIENCE_S
-from tests.support.programs import RINGWARD, started
+from tests.support.programs import RINGWARD, finished, started
 from tests.support.releases import NEWEST, program_of
 
 BEFORE = "opq"
 UPGRADED = "abc"
 ROLLED_BACK = "xyz"
+RENAMED = SCHEMA.replace("viewer @user @group#member", "reader @user @group#member renamed from viewer").replace(
+    "= viewer", "= reader"
+)
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
+USERS = [f"group:users#member@user:u{number}" for number in range(6)]  # those of the load
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
 LAST_MIGRATION = 14  # of the last release
 FAR_PERIODS = {  # written by an old node and by a new one
@@ -78,9 +83,8 @@ class Rollout:
         assert process.returncode == 0, errors
         return output, errors
 
-    async def turn_lease_on(self, name, load):
+    async def ensure_lease_used(self, load):
         """Return once every node has answered checks under the lease without waiting for the database."""
-        await self.run(name, "lease", "set", LEASE)
 
         async def all_use_it():
             reports = [await self._fleet[each].report() for each in self.running]
@@ -156,7 +160,7 @@ def viewers(prefix, count):
 
 def changes_of(load):
     """Return the acknowledged writes and deletions of the load's rows."""
-    changes = {f"group:users#member@user:u{number}": "+" for number in range(6)}
+    changes = dict.fromkeys(USERS, "+")
     for group in load.groups:
         changes |= {f"doc:{group.name}-{number}#viewer@group:{group.name}#member": "+" for number in range(6)}
         if group.changes:
@@ -229,6 +233,7 @@ async def ensure_stored(rollout, expected):
 
 
 async def upgrade(rollout, uri, load, grants):
+    await rollout.ensure_lease_used(load)
     await rollout.write_far_period("o")
     old_rows = viewers("old", 100)
     await rollout.import_rows("o", old_rows)
@@ -242,16 +247,16 @@ async def upgrade(rollout, uri, load, grants):
     await rollout.ensure_forwarding()
     await rollout.ensure_status()
     past, _ = await rollout.run("a", "data", "read", "doc:old0", "--as-of", before_mistake.strip())
-    assert sorted(past.split()) == sorted(old_rows)
+    assert set(past.split()) == with_twins(dict.fromkeys(old_rows)).keys()
     mistake = await rollout.history("a", "doc:old0", "--deleted")
     await rollout.undo("a", mistake[0]["author"]["request_id"])
     await rollout.expect("+", old_rows)
     await rollout.import_rows("a", viewers("large", LARGE_IMPORT))
     await rollout.replace("p", "b", load)
-    await rollout.turn_lease_on("a", load)
     await grants.one_passes()
     await rollout.replace("q", "c", load)
 
+    await rollout.ensure_lease_used(load)
     await rollout.write_far_period("b")
     await grants.one_passes()
     wrong_rows = viewers("wrong", 500)
@@ -260,10 +265,19 @@ async def upgrade(rollout, uri, load, grants):
     await rollout.expect("-", wrong_rows)
 
 
-async def roll_back(rollout, load):
+async def roll_back(rollout, uri, load, home):
+    """New nodes cannot write after the migration is reverted, so this load only checks."""
+    result = await asyncio.to_thread(finished, "migrate", "down", f"--database-uri={uri}", home=home)
+    assert result.returncode == 0, result.stderr
+    assert await migration_of(uri) == LAST_MIGRATION
+    await load.goes_on(*CALLERS)
     for leaving, joining in zip(UPGRADED, ROLLED_BACK, strict=True):
         await rollout.replace(leaving, joining, load)
-    await rollout.import_rows("x", viewers("wrong", 100))
+    await rollout.ensure_lease_used(load)
+
+
+def with_twins(changes):
+    return changes | {row.replace("#viewer@", "#reader@"): signs for row, signs in changes.items()}
 
 
 @pytest.mark.extended  # starts nine nodes
@@ -282,21 +296,27 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
         target = "ipv4:" + ",".join(addresses(fleet, BEFORE + UPGRADED + ROLLED_BACK).values())
         async with client_of(fleet["o"].client_address) as client:
             await client.write_schema(SCHEMA)
+            await client.write_schema(RENAMED)
             beginning = await client.write()
+            await client.write(*USERS)
         aged = aged_tenant.AgedTenant()
         await aged.fill(fleet["o"].client_address)
+        await rollout.run("o", "lease", "set", LEASE)
+        load = Load()
+        calling = partial(load_on, dict.fromkeys(CALLERS, target), *BALANCED, beside=load)
 
         async with watching(target, beginning) as watched:
-            async with (
-                load_on(dict.fromkeys(CALLERS, target), *BALANCED) as load,
-                temporary_grants_on(target) as grants,
-            ):
+            async with calling(), temporary_grants_on(target) as grants:
                 await upgrade(rollout, uri, load, grants)
                 await aged.ensure_whole(fleet["c"].client_address)
-                await roll_back(rollout, load)
+            async with calling(writes=False):
+                await roll_back(rollout, uri, load, tmp_path)
+            async with calling():
+                await rollout.import_rows("x", viewers("wrong", 100))
+                await load.goes_on(*CALLERS, more=200)
 
             load.ensure_exact()
-            expected = rollout.changes | changes_of(load)
+            expected = with_twins(rollout.changes | changes_of(load))
             await wait_until(lambda: sum(map(len, watched.values())) >= sum(map(len, expected.values())))
         assert watched == expected
         await ensure_stored(rollout, expected)
