@@ -102,7 +102,7 @@ async def clocked_node(databases):
             storage = await SqliteStorage.open(None, clock=clock)
         try:
             with (
-                patch("ringward.node.node.opened_storage", lambda _: nullcontext(storage)),
+                patch("ringward.node.node.opened_storage", lambda *_: nullcontext(storage)),
                 patch.object(Transitions, "start", _without_starting),
             ):
                 async with open_services(NodeSettings(database=database)) as services:

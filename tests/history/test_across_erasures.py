@@ -56,7 +56,7 @@ async def storage(stored_in):
 
 @pytest.fixture
 async def client(stored_in, storage, monkeypatch):
-    monkeypatch.setattr("ringward.node.node.opened_storage", lambda _: nullcontext(storage))
+    monkeypatch.setattr("ringward.node.node.opened_storage", lambda *_: nullcontext(storage))
     async with running(stored_in) as node:
         await node.client.write_schema(SCHEMA)
         yield node.client
