@@ -72,12 +72,14 @@ class QueueLimits(NamedTuple):
         patience_s: How long a write may wait for a group.
         max_group_size: The most writes in a group.
         max_running: How many groups may run at a time. Only two of them may be small.
+        max_delay_s: For how long after it was sealed a group may still take its locks.
     """
 
     max_waiting: int
     patience_s: float = inf
     max_group_size: int = MAX_GROUP_WRITES
     max_running: int = 1
+    max_delay_s: float = 0.0
 
 
 class Regroup(Exception):
@@ -372,7 +374,7 @@ class WriteQueue:
                 queue.waiting.remove(write)
             elif write.group and not any(other.is_awaited for other in write.group.writes):
                 # This was the last caller that waited for the group.
-                queue.running[write.group].cancel()
+                self._abandon(write.group, queue.running[write.group])
 
     async def close(self) -> None:
         """Refuse new writes, and wait for the queued ones; idempotent."""
@@ -388,6 +390,14 @@ class WriteQueue:
             raise queue_full(len(queue.waiting))
         queue.waiting.append(write)
         return queue
+
+    def _abandon(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
+        """Cancel a group, but only once it can no longer take its locks: until then, later writes must wait for it."""
+        if group.committing and self._limits.max_delay_s:
+            timer = asyncio.get_running_loop().call_later(self._limits.max_delay_s, task.cancel)
+            task.add_done_callback(lambda _: timer.cancel())
+        else:
+            task.cancel()
 
     def _time_out(self, write: QueuedWrite) -> None:
         """Fail a write that is still waiting for a group after ``patience_s``."""
@@ -524,7 +534,8 @@ def _rows_of(change: AtomicChange) -> int:
 
 def _can_follow(group: WriteGroup, running: WriteGroup) -> bool:
     """Return whether a group may start beside a running one."""
-    if running.committing and any(write.change.preconditions for write in group.writes):
+    is_awaited = any(write.is_awaited for write in running.writes)
+    if running.committing and is_awaited and any(write.change.preconditions for write in group.writes):
         return True
     if group.only_adds and running.only_adds:
         return group.tuples_written.isdisjoint(running.tuples_written)

@@ -59,7 +59,7 @@ from ringward.storage.postgres.write.transaction_record import (
     finish_long,
     record_transaction,
 )
-from ringward.storage.postgres.write.writer import LoneCall, PostgresWriter
+from ringward.storage.postgres.write.writer import MAX_DELAY_S, LoneCall, PostgresWriter
 from ringward.storage.renames.twins import with_twins
 from ringward.storage.schedule import (
     TRANSITIONS_PER_COMMIT,
@@ -100,7 +100,9 @@ class GroupCommitter:
         self._writer = writer
         # One tenant gets at most half of the permits (``permits.py``), if the pool has enough for that.
         max_running = min(max(2, settings.max_connections // 4), _MAX_RUNNING)
-        limits = QueueLimits(settings.max_waiting, settings.statement_timeout_s, max_running=max_running)
+        limits = QueueLimits(
+            settings.max_waiting, settings.statement_timeout_s, max_running=max_running, max_delay_s=MAX_DELAY_S
+        )
         if not settings.group_commit:
             limits = limits._replace(max_group_size=1, max_running=max(1, settings.max_connections // 2))
         self.queue = WriteQueue(self._commit, limits)

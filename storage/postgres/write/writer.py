@@ -49,7 +49,9 @@ from ringward.storage.postgres.write.transaction_record import (
 
 T = TypeVar("T")
 
-_MAX_DELAY_S = 0.5  # for a lone call to reach the server; it cannot be taken back if its caller gives up meanwhile
+MAX_DELAY_S = 0.5
+"""How long a lone call may take to reach the server. It cannot be taken back if its caller gives up meanwhile."""
+
 _CONFLICTS = (asyncpg.TransactionRollbackError, asyncpg.UniqueViolationError)  # the former include deadlocks
 _BACKOFF = Backoff(0.02, 0.64, jitter=(0.5, 1.5))
 # Allocates new pages and frees them, so it fails if the disk is full.
@@ -198,7 +200,7 @@ class PostgresWriter:
         # Read before the call's own clocks, so that its limits are never late.
         now = self._clock.now()
         call, begin_within_s, commit_within_s = prepare(now)
-        begin_by = now + min(begin_within_s, _MAX_DELAY_S)
+        begin_by = now + min(begin_within_s, MAX_DELAY_S)
         arguments = call.arguments(attempt, locks, begin_by=begin_by, commit_by=now + commit_within_s)
         try:
             (result,) = await commit(connection, WRITE, *arguments, patience_s=self._patience_s)

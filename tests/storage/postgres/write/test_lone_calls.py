@@ -154,7 +154,7 @@ async def test_a_lost_reply_is_reported_as_the_reply_would_have(database, connec
 
 
 async def test_a_call_that_arrives_after_its_retry_changes_nothing(database, monkeypatch):
-    monkeypatch.setattr("ringward.storage.postgres.write.writer._MAX_DELAY_S", 1000)
+    monkeypatch.setattr("ringward.storage.postgres.write.writer.MAX_DELAY_S", 1000)
     async with intercepted(database) as (interceptor, store):
         interceptor.fate = "held"
         assert await tuples_at(store, await write_to(store, "t1", [Changeset([ROW])])) == [str(ROW)]
@@ -169,7 +169,7 @@ async def test_a_call_that_arrives_after_its_retry_changes_nothing(database, mon
 async def test_a_grant_that_is_delayed_on_its_way_does_not_overtake_the_revocation(database, limit, monkeypatch):
     monkeypatch.setattr("ringward.storage.postgres.pool.watchdog._OVERDUE_S", 1000)
     if limit != "none":
-        monkeypatch.setattr("ringward.storage.postgres.write.writer._MAX_DELAY_S", 1000)
+        monkeypatch.setattr("ringward.storage.postgres.write.writer.MAX_DELAY_S", 1000)
     async with intercepted(database) as (interceptor, store), opened(database) as other_node:
         interceptor.fate, end = "delayed", time.time() + 1
         with in_call(left_s=1 if limit == "deadline" else None):
@@ -185,6 +185,20 @@ async def test_a_grant_that_is_delayed_on_its_way_does_not_overtake_the_revocati
             await granting
         await wait_until(lambda: not store.counts.pools["writer"].used)
         assert await tuples_at(store, await head_of(store)) == []
+
+
+async def test_a_revocation_waits_for_the_cancelled_grant_that_its_node_has_sent(database, monkeypatch):
+    for name in ("write.writer.MAX_DELAY_S", "write.groups.MAX_DELAY_S", "pool.watchdog._OVERDUE_S"):
+        monkeypatch.setattr(f"ringward.storage.postgres.{name}", 1000)
+    async with intercepted(database) as (interceptor, store):
+        interceptor.fate = "delayed"
+        granting = asyncio.create_task(write_to(store, "t1", [Changeset([ROW])]))
+        await interceptor.has_caught.wait()
+        granting.cancel()
+        revoking = asyncio.create_task(store.apply("t1", AtomicChange(deletes=[ROW])))
+        await write_to(store, "other", [Changeset(viewers(1))])
+        interceptor.release.set()
+        assert (await revoking).deleted == 1
 
 
 @pytest.mark.slow
