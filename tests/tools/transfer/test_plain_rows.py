@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import Mock, patch
@@ -16,7 +17,7 @@ from hypothesis import strategies as st
 from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import RelationTuple
 from ringward.schema.compiler import compile_schema
-from ringward.tools.client.change_request import IMPORT
+from ringward.tools.client.change_request import IMPORT, PatternChange
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import parse_item
 from ringward.tools.documents.documents import UnusableFile
@@ -48,6 +49,8 @@ entity doc {
   permission view = (viewer or co_owner) not banned
 }"""
 SCHEMAS = [compile_schema(SCHEMA), compile_schema(SCHEMA.replace(" not banned", "")), None]
+
+ROWS = [f"doc:{number}#viewer@user:ann" for number in range(9)]
 
 USUAL_NAMES = [
     *[("doc", "viewer", "user", "")] * 3,
@@ -184,6 +187,14 @@ def outcome(file, form, node, *, schema, size, in_blocks, folder):
     }
 
 
+def both_outcomes(folder, form, lines, *, schema, size=1):
+    write_file(folder / "rows", form, lines)
+    return (
+        outcome(folder / "rows", form, ModelNode(), schema=schema, size=size, in_blocks=each, folder=folder / str(each))
+        for each in (False, True)
+    )
+
+
 @pytest.mark.slow
 @settings(deadline=None)
 @given(
@@ -227,13 +238,52 @@ def test_no_odd_cell_changes_the_result(form, tmp_path):
     cells = [cell for cell in ODD_CELLS if '\ny"' not in cell]
     rows = [usual, *([*usual[:place], cell, *usual[place + 1 :]] for cell in cells for place in range(6))]
     lines = [line.format(*parts, parts[5] and f"#{parts[5]}") for parts in rows]
-    write_file(tmp_path / "rows", form, [header, *lines] if header else lines)
-    general, blocks = (
-        outcome(tmp_path / "rows", form, ModelNode(), schema=None, size=1, in_blocks=each, folder=tmp_path / str(each))
-        for each in (False, True)
-    )
+    general, blocks = both_outcomes(tmp_path, form, [header, *lines] if header else lines, schema=None)
     assert blocks == general
     assert general["stored"]
+
+
+@pytest.mark.parametrize(
+    ("form", "lines", "effect"),
+    [
+        ("template", ["id,who", "1,ann", "who,id"], "a second header has other columns"),
+        ("no header", ["1,ann", "id,who"], "repeats the header"),
+        ("template", ["line,reason,id,who", "7,bad,1,ann", "8,bad"], "matches no --row template"),
+        ("text", ["doc:1#co_owner@user:ann", "doc:2#co-owner@user:ann"], "use one spelling"),
+    ],
+)
+def test_a_row_that_only_looks_plain_changes_no_result(tmp_path, form, lines, effect):
+    general, blocks = both_outcomes(tmp_path, form, lines, schema=SCHEMAS[0])
+    assert blocks == general
+    assert effect in str(general)
+
+
+def test_a_subject_that_is_its_own_entity_is_rejected_behind_a_valid_sample(tmp_path):
+    lines = ["team:a#member@team:b#member", "team:a#member@team:a#member"]
+    general, blocks = both_outcomes(tmp_path, "text", lines, schema=None, size=2)
+    assert blocks == general
+    assert b"entity and subject are the same" in general["rejected"]
+
+
+def test_a_relation_that_takes_conditions_has_no_plain_rows(tmp_path):
+    (tmp_path / "schema.zed").write_text(
+        "definition user {}\ncaveat open(limit int) { limit > 1 }\n"
+        "definition doc { relation viewer: user | user with open }"
+    )
+    (text,) = open_source(str(tmp_path / "schema.zed"), FileOptions(), lambda *_: None).schemas()
+    general, blocks = both_outcomes(tmp_path, "text", ROWS, schema=compile_schema(text))
+    assert blocks == general
+    assert list(map(type, general["stored"])) == [PatternChange] * len(ROWS)
+
+
+def test_a_resumed_import_sends_no_plain_row_again(tmp_path):
+    write_file(tmp_path / "rows", "text", [f"doc:{number}#banned@user:ann" for number in range(9)])
+    node = ModelNode(fails_at=3)
+    run = partial(outcome, tmp_path / "rows", "text", node, schema=SCHEMAS[0], size=2, in_blocks=True, folder=tmp_path)
+    with pytest.raises(ConnectionError):
+        run()
+    assert run()["stored"] == node.stored
+    assert len(node.stored) == 9
 
 
 @pytest.mark.parametrize("form", [*TABLES, "export"])
@@ -243,9 +293,6 @@ def test_the_usual_rows_of_a_file_are_written_in_blocks(form, tmp_path):
     node = ModelNode()
     result = outcome(file, form, node, schema=None, size=5, in_blocks=True, folder=tmp_path)
     assert node.plain == len(result["stored"]) == 40
-
-
-ROWS = [f"doc:{number}#viewer@user:ann" for number in range(9)]
 
 
 @pytest.fixture
