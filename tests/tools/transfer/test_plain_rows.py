@@ -248,7 +248,7 @@ def test_no_odd_cell_changes_the_result(form, tmp_path):
     [
         ("template", ["id,who", "1,ann", "who,id"], "a second header has other columns"),
         ("no header", ["1,ann", "id,who"], "repeats the header"),
-        ("template", ["line,reason,id,who", "7,bad,1,ann", "8,bad"], "matches no --row template"),
+        ("template", ["line,reason,id,who", "7,bad,1,ann", "8,bad"], "the file ends within this row"),
         ("text", ["doc:1#co_owner@user:ann", "doc:2#co-owner@user:ann"], "use one spelling"),
     ],
 )
