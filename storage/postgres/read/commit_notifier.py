@@ -229,8 +229,8 @@ class PostgresCommitNotifier:
         try:
             connection.add_termination_listener(lambda _: lost.set())
             async with asyncio.timeout(2 * _HEARTBEAT_S):
-                await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
                 await connection.execute(_MARK_LISTENER)
+                await connection.add_listener(CHANNEL, lambda *message: self._wake(str(message[3])))
             # Commits made before LISTEN took effect have sent this connection no notification.
             await self._poll_once()
             while not lost.is_set():
