@@ -216,11 +216,18 @@ async def state_of_the_history(db):
 async def pages_of_history(db):
     for where in (
         HistoryFilter(),
-        HistoryFilter(involving=EntityRef("document", "d0")),
-        HistoryFilter(subject_type="user", subject_id=_HOT.subject_id),
         HistoryFilter(kinds=frozenset({ItemKind.SCHEMA})),
         HistoryFilter(request_id=MISTAKE.request_id, since=db.recent.time),
         HistoryFilter(caller=MISTAKE.caller, since=db.recent.time),
+    ):
+        assert (await db.store.history.read(TENANT, where, _PAGE)).items
+
+
+@growing(_PASSES_OVER_VERSIONS)
+async def history_of_an_entity_or_a_subject(db):
+    for where in (
+        HistoryFilter(involving=EntityRef("document", "d0")),
+        HistoryFilter(subject_type="user", subject_id=_HOT.subject_id),
     ):
         assert (await db.store.history.read(TENANT, where, _PAGE)).items
 

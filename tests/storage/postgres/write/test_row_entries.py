@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import asyncpg
 import pytest
 
@@ -16,6 +18,7 @@ from ringward.storage.postgres.write import row_entries
 from ringward.storage.postgres.write.history import PostgresTable
 from ringward.storage.postgres.write.row_entries import BY_INDEX_ORDER, RowScan, read_row_entries
 from ringward.storage.reads import PageRequest
+from tests.support.postgres import migrate, postgres_version
 from tests.support.store_examples import tuples
 from tests.support.store_reads import changes, entries
 from tests.support.writes import write_to
@@ -32,6 +35,7 @@ FROM generate_series({first}, {last}) AS n
 ROWS_READ = (
     "SELECT sum(pg_stat_get_xact_tuples_returned(oid)) FROM pg_class WHERE relnamespace = 'ringward'::regnamespace"
 )
+STATISTICS = ["never", "empty", "before the entries", "full"]
 FEW, MANY, WINDOW = 50, 500, 200
 
 # Each filter with the rows that its page of five may read, and the number of its newest entry.
@@ -88,8 +92,26 @@ async def erase(store, **options):
     return erasure.report
 
 
-@pytest.mark.parametrize("analysed", ["never", "empty", "before the entries", "full"])
+@pytest.mark.parametrize("analysed", STATISTICS)
 async def test_pages_and_keys_cost_little_in_a_large_tenant(connection, monkeypatch, analysed):
+    await check_costs(connection, monkeypatch, analysed)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("major", [13, 18])
+async def test_other_versions_of_the_server_find_the_same_plans(monkeypatch, major):
+    with postgres_version(major) as server:
+        for number, analysed in enumerate(STATISTICS):
+            server.execute(f"CREATE DATABASE d{number}")
+            await asyncio.to_thread(migrate, server.uri(f"d{number}"))
+            opened = await asyncpg.connect(server.uri(f"d{number}"), server_settings=SESSION_SETTINGS)
+            try:
+                await check_costs(opened, monkeypatch, analysed)
+            finally:
+                await opened.close()
+
+
+async def check_costs(connection, monkeypatch, analysed):
     monkeypatch.setattr(row_entries, "_FEW_ROWS", FEW)
     monkeypatch.setattr(row_entries, "_MANY_ROWS", MANY)
     monkeypatch.setattr(PostgresTable, "window_rows", WINDOW)
