@@ -38,9 +38,15 @@ def test_an_upgrade_and_its_rollback_fail_no_call(release: Release) -> None:
     with load.running():
         release.deploy("--wait", "--reuse-values", image__tag="")
         assert images() == {f"ringward:{installed_version()}"}
-        load.wait_for_answers()
-        release.roll_back(1, "--wait")
+    with load.running(writes=False):  # writes fail until the previous release has taken over
+        upgraded = release.pods()[0]["metadata"]["name"]
+        release.roll_back(1)
+        revert = ("ringward", "migrate", "down", "--config", "/etc/ringward/config.yaml")
+        release.kubectl("exec", upgraded, "--container=ringward", "--", *revert)
+        release.kubectl("rollout", "status", "deployment/ringward", f"--timeout={PATIENCE_S}s")
         assert images() == {"ringward:previous"}
+    with load.running():
+        load.wait_for_answers()
     assert (load.wrong, load.failed) == ([], [])
 
 

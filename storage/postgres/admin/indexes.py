@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 
-class Index(NamedTuple):
+class ConcurrentIndex(NamedTuple):
     """An index with the name ``TABLE_SUFFIX``.
 
     Attributes:

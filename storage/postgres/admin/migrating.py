@@ -34,7 +34,7 @@ from sqlalchemy.pool import NullPool
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, StorageFailed, Unavailable
 from ringward.storage.postgres.admin import readiness
-from ringward.storage.postgres.admin.indexes import Index
+from ringward.storage.postgres.admin.indexes import ConcurrentIndex
 from ringward.storage.postgres.admin.readiness import NEWER_TABLES, ensure_server_supported
 from ringward.storage.postgres.errors import DRIVER_ERRORS, is_row_security, translated
 from ringward.storage.postgres.pool.connection import READ_ONLY_IN_RECOVERY
@@ -184,7 +184,7 @@ class Migrations:
             await self._run_each(_writes.FENCES)
             return await self._run(partial(self._upgrade, before=step - 1, goal=step))
 
-    async def _build(self, index: Index) -> None:
+    async def _build(self, index: ConcurrentIndex) -> None:
         async with self._transaction() as reading:
             partitions = (await reading.execute(text(index.unindexed_partitions))).all()
         connection = await self._connect()

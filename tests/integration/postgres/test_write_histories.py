@@ -32,7 +32,7 @@ COUNTERS = 8
 # Commits wait for a standby that does not exist. Ending such a session commits, and loses the answer.
 _END_SESSIONS = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'ringward'"
 _COMMITTING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
-_HISTORY = "SELECT * FROM ringward.history WHERE kind = 1 AND reason <> '' ORDER BY changed_at, id"
+_HISTORY = "SELECT * FROM ringward.entries WHERE kind = 1 AND reason <> '' ORDER BY changed_at, id"
 
 
 class Race:

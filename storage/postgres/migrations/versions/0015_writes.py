@@ -29,7 +29,7 @@ from importlib import import_module
 
 from alembic import op
 
-from ringward.storage.postgres.admin.indexes import Index
+from ringward.storage.postgres.admin.indexes import ConcurrentIndex
 from ringward.storage.postgres.entry_trigger import ADD_ENTRY_TRIGGER
 from ringward.storage.postgres.horizon import SNAPSHOT_COLUMN
 from ringward.storage.postgres.migrations.write_function import LOCK, RELEASE_ENTRY, WRITE
@@ -87,8 +87,8 @@ COLUMNS = (
 )
 # The rows of a transaction have the same key in the first index, which stores it only once.
 INDEXES = (
-    Index("tuples", "by_time", "(tenant, written_at) WHERE written_at IS NOT NULL"),
-    Index("transactions", "by_attempt", "(attempt) WHERE attempt IS NOT NULL", is_unique=True),
+    ConcurrentIndex("tuples", "by_time", "(tenant, written_at) WHERE written_at IS NOT NULL"),
+    ConcurrentIndex("transactions", "by_attempt", "(attempt) WHERE attempt IS NOT NULL", is_unique=True),
 )
 FENCES = tuple(
     _alone(
@@ -134,9 +134,10 @@ INSERT INTO ringward.history (changed_at, id, kind, was_deleted, {_ITEM}, {_AUTH
 SELECT written_at, id, 1, false, {_ITEM}, {_AUTHOR} FROM {{}} WHERE written_at IS NOT NULL
 """
 # A statement may expire a row without clearing its entry. The second statement does that, and fires the trigger again.
+# NOT IN takes quadratic time unless the ids fit into ``work_mem``.
 _MOVE_ENTRIES = f"""
 CREATE OR REPLACE FUNCTION ringward.move_entries() RETURNS trigger LANGUAGE plpgsql
-SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off AS $$
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET work_mem = '2000MB' AS $$
 BEGIN
     {_COPY_ENTRIES.format("old_rows")} AND id NOT IN (SELECT id FROM new_rows WHERE written_at IS NOT NULL);
     IF EXISTS (SELECT FROM new_rows WHERE written_at IS NOT NULL AND expired < '{_history._LIVE}') THEN

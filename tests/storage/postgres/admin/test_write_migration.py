@@ -26,7 +26,7 @@ from tests.support.postgres import postgres_version
 from tests.support.programs import started
 from tests.support.releases import node_running, program_of, source_of
 from tests.support.store_examples import tuples
-from tests.support.store_reads import changes, entries
+from tests.support.store_reads import changes, entries, viewers
 from tests.support.writes import write_to
 
 pytestmark = pytest.mark.slow
@@ -300,3 +300,20 @@ async def test_a_repair_leaves_the_tables_of_a_newer_release_alone(database):
         await sql.execute("UPDATE ringward.alembic_version SET version_num = '9999'")
     with pytest.raises(StorageFailed, match="at migration 9999"):
         await Repair(PostgresSettings(database)).examine()
+
+
+async def test_a_large_deletion_by_the_release_does_not_compare_each_row_with_all_others(database):
+    async with opened(database) as store:
+        await write_to(store, "t1", [Changeset(viewers(5000))])
+    plans = []
+    async with connected(database) as sql:
+        sql.add_log_listener(lambda _, message: plans.append(str(message)))
+        await sql.execute("""
+            LOAD 'auto_explain'; SET auto_explain.log_min_duration = 0; SET auto_explain.log_nested_statements = on;
+            SET auto_explain.log_level = notice; SET work_mem = '64kB';
+            UPDATE ringward.tuples SET expired = pg_current_xact_id()
+        """)
+        assert await sql.fetchval("SELECT count(*) FROM ringward.history WHERE kind = 1") == 5000
+    copies = [plan for plan in plans if "Insert on history" in plan]
+    assert copies
+    assert all("hashed SubPlan" in plan for plan in copies)
