@@ -119,6 +119,7 @@ class Source(NamedTuple):
         option: In Django, a text that stands for ``all_rows`` in the version of the triggers.
         undecided: Why it is unknown whether the rows that ``conditions`` exclude count; else empty. A delivery then
             neither writes nor deletes their relationships.
+        is_foreign_key: Whether ``value`` refers to the table of ``subject_type``, so that each subject has had a row.
     """
 
     name: str
@@ -135,6 +136,7 @@ class Source(NamedTuple):
     requires: str = ""
     option: str = ""
     undecided: str = ""
+    is_foreign_key: bool = False
 
     def restricted(self, rows: Restriction, entities: Restriction) -> Source:
         """Return the source with these ``conditions`` and ``entity_conditions``, and their ``reads``."""

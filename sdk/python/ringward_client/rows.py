@@ -66,6 +66,11 @@ class Difference(NamedTuple):
         return f"{self.entity_type}:{self.entity_id}"
 
     @property
+    def subject(self) -> str:
+        """The subject of a relationship, as ``type:id`` without its relation."""
+        return f"{self.subject_type}:{self.subject_id}"
+
+    @property
     def has_times(self) -> bool:
         """Whether Ringward has the relationship with a start or an end."""
         return self.stored in (PENDING, TIMED)
@@ -92,7 +97,7 @@ class Difference(NamedTuple):
         else:
             word = "differs"
         if self.subject_type:
-            subject = f"{self.subject_type}:{self.subject_id}{self.subject_relation and '#'}{self.subject_relation}"
+            subject = f"{self.subject}{self.subject_relation and '#'}{self.subject_relation}"
             return f"{word} {self.entity}#{self.name}@{subject}{' (has a start or an end)' * self.has_times}"
         values = ", stored as ".join(value for value in (self.wanted, self.stored) if value is not None)
         return f"{word} {self.entity}${self.name} = {values}"
@@ -371,9 +376,8 @@ def _fact(row: Difference, value: str, writes_wildcards: bool) -> Any:
         return Attribute(row.entity, row.name, parsed)
     if writes_wildcards and row.subject_id == "*" and not row.subject_relation:
         return Relationship(row.entity, row.name, Everyone(row.subject_type))
-    subject = f"{row.subject_type}:{row.subject_id}"
     return Relationship(
-        row.entity, row.name, SubjectSet(subject, row.subject_relation) if row.subject_relation else subject
+        row.entity, row.name, SubjectSet(row.subject, row.subject_relation) if row.subject_relation else row.subject
     )
 
 

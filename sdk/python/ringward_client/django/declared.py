@@ -138,6 +138,7 @@ def _sources(model: Any, entity_type: str, entity: Entity) -> Iterator[Source]:
             raise InvalidDeclaration(f"{related.path} is no foreign key; give its type, as in Related(…, type='user')")
         where = [_where(table, column, wanted) for column, wanted in related.where.items()]
         source = Source(name, table, key, value, related.type or type_of(target), related.relation, where)
+        source = source._replace(is_foreign_key=bool(target) and source.subject_type == type_of(target))
         field = model._meta.get_field(related.path.partition(".")[0])
         if related.requires and not isinstance(field, models.ForeignKey):
             raise InvalidDeclaration(f"requires: {related.path} is no foreign key of {model._meta.label}")

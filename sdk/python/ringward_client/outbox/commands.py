@@ -172,7 +172,9 @@ def _reconcile(delivery: Delivery, options: Namespace, *, out: Print, err: Print
     )
     counts = f"{report.missing} missing, {report.extra} extra, {report.differing} differing"
     out(f"compared {report.compared}, {'repaired' if options.repair else 'found'} {counts}")
-    for reason in delivery.status().unrecorded.values():
+    with delivery.database.transaction(is_snapshot=True) as transaction:
+        unrecorded = audit(delivery.database, transaction).unrecorded
+    for reason in unrecorded.values():
         err(reason)
     if report.skipped:
         out(f"not compared, since their rows are in another database: {', '.join(report.skipped)}")

@@ -17,7 +17,7 @@ from ..rows import Difference, Row, StoredRows, differences
 from . import tables
 from .journal import JournalEntry
 from .leases import leased
-from .selections import BAD_VALUE, Selection, selections_of
+from .selections import BAD_VALUE, Selection, selections_of, without_rows
 from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
 from .triggers.installation import audit
 from .twins import without_twins
@@ -43,6 +43,10 @@ class BatchResult(NamedTuple):
     differences: Sequence[Difference] = ()
     refused: Mapping[str, str] = {}
     unwritten: Mapping[Difference, str] = {}
+
+    def unmarked_differences(self) -> list[Difference]:
+        """Return the differences of which neither the entity nor the subject had a mark."""
+        return [each for each in self.differences if each.entity not in self.marked and each.subject not in self.marked]
 
 
 class Delivery:
@@ -106,7 +110,7 @@ class Delivery:
         """Deliver those of the entities that have marks and can be leased.
 
         Args:
-            compares_all: Also deliver the entities without marks.
+            compares_all: Also deliver the entities without marks. One that has no row counts as deleted.
             is_dry: Only compare; write nothing, and keep the marks.
             only: Make only the changes that pass this test, and keep the marks.
         """
@@ -119,12 +123,12 @@ class Delivery:
                 unmarked = [Mark(each, None) for each in lease.entities if compares_all]
                 selections, wanted, refused = self._read(transaction, [*marks.values(), *unmarked])
                 hidden = _hidden_rows(transaction, selections, wanted)
+                readable = [mark for mark in (*marks.values(), *unmarked) if mark.entity not in refused]
+                gone = self._deleted(transaction, readable)
             marked = {mark.entity for mark in marks.values()}
-            deletions = [mark for mark in marks.values() if mark.is_deleted and mark.entity not in refused]
             # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
-            gone = {mark.entity for mark in deletions}
             stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
-            removed = self._rows_of_deleted(deletions)
+            removed = self._rows_of_deleted(gone)
             decided = (row for row in stored if row not in hidden)
             found = differences(wanted, self.without_twins([*decided, *removed]))
             found = [*filter(only, found)] if only else found
@@ -175,7 +179,15 @@ class Delivery:
         high = self._read(transaction, [mark for mark in marks if mark.entity >= middle])
         return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
-    def _rows_of_deleted(self, deletions: Collection[Mark]) -> list[Row]:
+    def _deleted(self, transaction: Transaction, marks: Collection[Mark]) -> set[str]:
+        """Return the entities of some marks that count as deleted.
+
+        The mark of a repair, or of a repeat delivery, records no change. Only the table shows a deletion then.
+        """
+        unknown = {mark.entity for mark in marks if mark.changed_at is None}
+        return {mark.entity for mark in marks if mark.is_deleted} | without_rows(self.database, transaction, unknown)
+
+    def _rows_of_deleted(self, entities: Collection[str]) -> list[Row]:
         """Return the stored rows to remove with deleted entities.
 
         If ``user:7`` is deleted, its own relationships and attributes go, and so does ``document:1#viewer@user:7``
@@ -184,7 +196,7 @@ class Delivery:
         """
         declared = {(each.type, name) for each in self.database.declarations.values() for name in each.relations}
         rows: list[Row] = []
-        for kind, ids in by_type(mark.entity for mark in deletions).items():
+        for kind, ids in by_type(entities).items():
             rows += self.stored.relationships(entity={"type": kind, "ids": [*ids]})
             rows += self.stored.attributes(entity={"type": kind, "ids": [*ids]})
             # The id ``*`` would match wildcard grants, and an empty list would match every subject of the type.
@@ -218,4 +230,4 @@ def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], want
 
 def _owner(row: Difference, leased: Collection[str]) -> str:
     """Return the entity on whose behalf a row is delivered: the row's own entity, or else its deleted subject."""
-    return row.entity if row.entity in leased else f"{row.subject_type}:{row.subject_id}"
+    return row.entity if row.entity in leased else row.subject

@@ -3,22 +3,25 @@
 Both sides are read whole, at different moments, so what differs is only a candidate. Each candidate's entity is then
 compared again as a delivery does it, under a lease. So a change during the run is neither reported nor undone.
 
-A repair writes the bans of all entities first. The other changes of an entity then share one transaction.
-If a ban is refused, it makes only those that take access away.
+An entity that differs and has no row is repaired as its deletion would have been delivered; see missing_rows.py.
+
+A repair writes the bans of all entities first. If it may lift a ban, it revokes the grants of all entities next. The
+other changes of an entity then share one transaction. If a ban is refused, it makes only those that take access away.
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import chain, groupby
+from itertools import chain
 
 from ..declarations import Declaration, InvalidDeclaration
 from ..rows import Comparison, Difference, Row, comparison
 from .delivery import BatchResult, Delivery
+from .missing_rows import bans_of_missing_subjects, entities_of, missing_entities, undeclared_rows
 from .resolution import resolve
 from .selections import Selection, existing
 from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
@@ -78,6 +81,43 @@ class Reconciliation:
             self.examples.append(found)
 
 
+@dataclass(frozen=True, slots=True)
+class _Changes:
+    """What a comparison has found, and a repair would change.
+
+    Attributes:
+        deleted: The entities without a row, which lose their undeclared relationships and attributes too.
+        foreign: The entities without a row that stay as they are, since another shard may have them.
+        doubtful_bans: The extra bans whose subject may be deleted or in another shard, each with the reason.
+    """
+
+    delivery: Delivery
+    candidates: Comparison
+    deleted: Collection[str] = ()
+    foreign: Collection[str] = ()
+    doubtful_bans: Mapping[Difference, str] = field(default_factory=dict)
+
+    def deliver(
+        self, only: Callable[[Difference], bool] | None = None, *, is_dry: bool = False
+    ) -> Iterator[BatchResult]:
+        """Compare the entities again, as ``Delivery.deliver_batch`` does."""
+        differing = entities_of(filter(only, self.candidates))
+        others = (each for each in differing if each not in self.deleted and each not in self.foreign)
+        return self.delivery.deliver_waiting(
+            chain(sorted(self.deleted), others), wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=is_dry, only=only
+        )
+
+    def write(self, members: Collection[str]) -> Iterator[BatchResult]:
+        """Write the missing rows of some members, given as ``type.name``."""
+        return self.deliver(lambda each: each.sets(members))
+
+    def may_remove(self, members: Collection[str]) -> bool:
+        """Return whether a repair may remove a row of some members. A deleted entity may have rows of any."""
+        return bool(members and self.deleted) or any(
+            each.is_removal and each.is_of(members) for each in self.candidates
+        )
+
+
 def reconcile(  # noqa: PLR0913 - one argument for each option
     delivery: Delivery,
     *,
@@ -119,30 +159,22 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
         for each in declarations
     )
     with comparison(wanted(), delivery.without_twins(chain.from_iterable(stored))) as candidates:
-        excess = partial(
-            _exceeded_limit, candidates, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion
-        )
-        # Try the cheap count first: finding the application's own deletions reads every candidate again.
-        may_exceed = repair and excess(exempt=())
-        reason = excess(exempt=_changed_meanwhile(delivery, candidates)) if may_exceed else ""
-        if reason:
+        changes = _changes(delivery, candidates, shard=shard)
+        if repair and (
+            reason := _too_many_deletions(changes, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
+        ):
             if writes_bans_anyway:
-                _write_bans(delivery, candidates)
+                bans, _ = delivery.stored.bans()
+                deque(changes.write(bans), maxlen=0)
             raise TooManyDeletions(reason)
         report.compared = candidates.wanted
-        if repair:
-            results = _repair(delivery, candidates, report, allow_rejected_bans=allow_rejected_bans)
-        else:
-            results = _deliver(delivery, candidates, is_dry=True)
+        results = _repair(changes, report, allow_rejected_bans=allow_rejected_bans) if repair else _dry_run(changes)
         for result in results:
-            # A dry run leaves marks undelivered. Their differences are the outbox's backlog, so they are counted apart.
-            waiting = () if repair else result.marked
-            report.undelivered += len(result.busy) + len(waiting)
+            report.undelivered += len(result.busy)
             report.refused += len(result.refused)
             for each in result.differences:
-                if each.entity not in waiting and f"{each.subject_type}:{each.subject_id}" not in waiting:
-                    report.count(each)
-                    on_difference(each)
+                report.count(each)
+                on_difference(each)
     delivery.stored.wait_for_read_lease()
     # A complete repair has done the work of the marks for whole types, and makes earlier drift reports obsolete.
     if repair and not (only or report.undelivered or report.held_back):
@@ -153,58 +185,65 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
     return report
 
 
-def _repair(
-    delivery: Delivery, candidates: Comparison, report: Reconciliation, *, allow_rejected_bans: bool
-) -> Iterator[BatchResult]:
-    """Write the missing rows that may deny access, and then the rest, unless a refused ban holds that back."""
-    if all(each.wanted is None for each in candidates):
-        yield from _deliver(delivery, candidates)
-        return
-    bans, mixed = delivery.stored.bans()
-    rejected: dict[Difference, str] = {}
+def _changes(delivery: Delivery, candidates: Comparison, *, shard: bool) -> _Changes:
+    """Add to the candidates what follows from missing rows."""
+    missing = missing_entities(delivery, candidates)
+    bans = bans_of_missing_subjects(delivery, candidates)
+    subjects = {each.subject for each in bans}
+    if not shard:
+        return _Changes(delivery, candidates, deleted=missing | subjects)
+    kept = undeclared_rows(delivery, subjects, wait_s=_WAIT_FOR_LEASE_S)
+    named = {name for each in kept for name in (each.entity, each.subject)}
+    reason = "its subject has no row here, and has relationships that are not declared"
+    doubtful = {each: reason for each in bans if each.subject in named}
+    return _Changes(delivery, candidates, foreign=missing, doubtful_bans=doubtful)
 
-    def write(test: Callable[[Difference], bool]) -> Iterator[BatchResult]:
-        for result in _deliver(delivery, filter(test, candidates), only=test):
-            rejected.update((each, why) for each, why in result.unwritten.items() if each.sets({*bans, *mixed}))
-            yield result._replace(busy=())  # a busy entity is left to the delivery of the rest
 
-    yield from write(lambda each: each.sets(bans))
+def _dry_run(changes: _Changes) -> Iterator[BatchResult]:
+    """Yield each difference once. An entity with a mark counts as busy: its differences are the outbox's backlog."""
+    shared = set[Difference]()  # those between two deleted entities, which two batches may find
+    for result in changes.deliver(is_dry=True):
+        found = [each for each in result.unmarked_differences() if each not in shared]
+        shared.update(each for each in found if each.entity in changes.deleted and each.subject in changes.deleted)
+        yield BatchResult([*result.busy, *result.marked], differences=found)
+
+
+def _repair(changes: _Changes, report: Reconciliation, *, allow_rejected_bans: bool) -> Iterator[BatchResult]:
+    """Make the changes that take access away, and then the rest, unless one of the former could not be made."""
+    bans, mixed = changes.delivery.stored.bans()
+    denying = {*bans, *mixed}
+    rejected = {**changes.doubtful_bans}
+    busy = set[str]()
+
+    def step(results: Iterator[BatchResult]) -> Iterator[BatchResult]:
+        for result in results:
+            rejected.update((each, why) for each, why in result.unwritten.items() if each.sets(denying))
+            busy.update(result.busy)
+            yield result._replace(busy=())  # a later step reports it
+
+    yield from step(changes.write(bans))
     if allow_rejected_bans or not rejected:
-        yield from write(lambda each: each.sets(mixed))
+        yield from step(changes.write(mixed))
     report.rejected_bans = [f"{each}: {why}" for each, why in rejected.items()]
-    if rejected and not allow_rejected_bans:
-        yield from write(lambda each: each.is_removal and not (each.is_of(bans) or each.is_of(mixed)))
-        busy: list[str] = []
-        for result in _deliver(delivery, candidates, is_dry=True):
-            busy += result.busy
-            report.held_back += sum(each not in rejected for each in result.differences)
+    is_held = bool(rejected) and not allow_rejected_bans
+    may_lift = changes.may_remove(denying)
+    if is_held or may_lift:
+        yield from step(changes.deliver(lambda each: each.is_removal and not each.is_of(denying)))
+    if is_held:
+        for result in changes.deliver(is_dry=True):
+            busy.update(result.busy)
+            report.held_back += sum(each.is_removal or each not in rejected for each in result.differences)
         # A delivery of the rest would mark the refused entities, and the worker would then make their other changes.
         if report.held_back or busy:
             yield BatchResult(busy, refused={each.entity: why for each, why in rejected.items()})
             return
-    yield from _deliver(delivery, candidates)
-
-
-def _write_bans(delivery: Delivery, candidates: Comparison) -> None:
-    """Write the missing rows that can only deny access."""
-    bans, _ = delivery.stored.bans()
-
-    def is_ban(difference: Difference) -> bool:
-        return difference.sets(bans)
-
-    deque(_deliver(delivery, filter(is_ban, candidates), only=is_ban), maxlen=0)
-
-
-def _deliver(
-    delivery: Delivery,
-    candidates: Iterable[Difference],
-    *,
-    is_dry: bool = False,
-    only: Callable[[Difference], bool] | None = None,
-) -> Iterator[BatchResult]:
-    """Compare the entities of some candidates again, as ``Delivery.deliver_batch`` does."""
-    entities = (entity for entity, _ in groupby(each.entity for each in candidates))
-    return delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=is_dry, only=only)
+    if may_lift and not busy:
+        yield from step(changes.deliver(lambda each: each.is_removal and each.is_of(mixed)))
+    # A busy entity may still lack a ban, or have a grant that a lifted ban would put into effect.
+    if may_lift and busy:
+        yield BatchResult(busy)
+    else:
+        yield from changes.deliver()
 
 
 def _stored_here(database: Database, only: str, report: Reconciliation) -> list[Declaration]:
@@ -216,18 +255,32 @@ def _stored_here(database: Database, only: str, report: Reconciliation) -> list[
     return [each for each in declared if each.type not in report.skipped]
 
 
+def _too_many_deletions(changes: _Changes, *, max_deletions: int, allow_mass_deletion: bool) -> str:
+    """Return a message about the limit that a repair would exceed; empty if it would exceed none."""
+    excess = partial(
+        _exceeded_limit,
+        changes.candidates,
+        undeclared=len(undeclared_rows(changes.delivery, changes.deleted, wait_s=_WAIT_FOR_LEASE_S)),
+        max_deletions=max_deletions,
+        allow_mass_deletion=allow_mass_deletion,
+    )
+    # Try the cheap count first: finding the application's own deletions reads every candidate again.
+    return excess(exempt=_changed_meanwhile(changes.delivery, changes.candidates)) if excess(exempt=()) else ""
+
+
 def _exceeded_limit(
-    candidates: Comparison, exempt: Collection[str], *, max_deletions: int, allow_mass_deletion: bool
+    candidates: Comparison, exempt: Collection[str], *, undeclared: int, max_deletions: int, allow_mass_deletion: bool
 ) -> str:
     """Return a message about the limit that the deletions exceed; empty if they exceed none.
 
     Args:
         exempt: The entities whose deletions don't count.
+        undeclared: The number of deletions besides the candidates. Their share of a relation is unknown.
     """
-    deletions = sum(each.wanted is None and each.entity not in exempt for each in candidates)
+    deletions = undeclared + sum(each.wanted is None and each.entity not in exempt for each in candidates)
     if deletions > max_deletions:
         return (
-            f"the repair would delete {deletions} of {candidates.stored} relationships and attributes,"
+            f"the repair would delete {deletions} of {candidates.stored + undeclared} relationships and attributes,"
             f" and may delete {max_deletions}; if this is the right database and tenant, raise the limit"
         )
     if allow_mass_deletion:
@@ -247,7 +300,7 @@ def _changed_meanwhile(delivery: Delivery, candidates: Comparison) -> set[str]:
     Each is compared again. It qualifies if it has a mark, or if its extra rows have gone meanwhile.
     """
     changed: set[str] = set()
-    for batch in batches(entity for entity, _ in groupby(each.entity for each in candidates if each.wanted is None)):
+    for batch in batches(entities_of(each for each in candidates if each.wanted is None)):
         changed.update(batch)
         for result in delivery.deliver_waiting(batch, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=True):
             unmarked = {each.entity for each in result.differences if each.wanted is None} - {*result.marked}

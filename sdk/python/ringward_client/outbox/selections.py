@@ -101,6 +101,16 @@ def existing(transaction: Transaction, declaration: Declaration, ids: Collection
     return {id_text(row[0]) for row in transaction.select(Source("", table, key, key), ids)}
 
 
+def without_rows(database: Database, transaction: Transaction, entities: Iterable[str]) -> set[str]:
+    """Return those of the entities that have no row. Their types must be stored in this database."""
+    return {
+        f"{kind}:{name}"
+        for part in batches(entities)
+        for kind, ids in by_type(part).items()
+        for name in ids - existing(transaction, database.declarations[kind], ids)
+    }
+
+
 def ids_of(transaction: Transaction, column: Column, texts: Sequence[str]) -> Iterable[str]:
     """Return the ids for the keys that a trigger wrote."""
     if column.is_id:

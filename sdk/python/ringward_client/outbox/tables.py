@@ -19,7 +19,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 from ..declarations import Declaration, InvalidDeclaration, Source
 from .receipts import Receipt
-from .watches import Watch, parts_of
+from .watches import ALL, Watch, parts_of
 
 T = TypeVar("T")
 
@@ -165,7 +165,7 @@ class OutboxStatus(_Backlog):
     Attributes:
         undelivered: The number of entities with undelivered changes.
         oldest_age: The age of the oldest such change, in seconds.
-        refused: Up to 100 refused entities, each with the reason.
+        refused: Up to 100 refused entities, each with the reason. The types that await a repair come first.
         drift: Up to 100 differences that the worker has found.
         compared_at: The Unix time at which the worker's last complete comparison ended.
         unrecorded: The types that lack triggers, each with the reason and the remedy. ``undelivered`` does not count
@@ -268,8 +268,11 @@ def status_of(transaction: Transaction) -> OutboxStatus:
     ((count, oldest),) = transaction.execute(
         "SELECT count(DISTINCT entity), min(changed_at) FROM ringward_outbox WHERE changed_at IS NOT NULL"
     )
+    # The marks for whole types come first. The id of an entity may look like one, but follows a colon of its own.
     refused = transaction.execute(
-        "SELECT entity, error FROM ringward_outbox WHERE error <> '' AND due_at > 0 ORDER BY id LIMIT 100"
+        "SELECT entity, error FROM ringward_outbox WHERE error <> '' AND due_at > 0"
+        " ORDER BY (entity LIKE ? AND entity NOT LIKE ?) DESC, id LIMIT ?",
+        [f"%/{ALL}:%", "%:%:%", MAX_EXAMPLES],
     )
     status = OutboxStatus(count, max(0.0, time.time() - oldest) if count else 0.0, {row[0]: row[1] for row in refused})
     progress, _ = progress_of(transaction)

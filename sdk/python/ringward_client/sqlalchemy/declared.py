@@ -92,7 +92,8 @@ class _MapperResolver:
                 raise InvalidDeclaration(
                     f"{related.path} is no foreign key; give its type, as in Related(…, type='user')"
                 )
-            if target and related.type in ("", _type_of(target)):
+            is_foreign_key = bool(target) and related.type in ("", _type_of(target))
+            if is_foreign_key:
                 self.subjects.append(target)
             where = [_where(self._column_in(key.table, column), wanted) for column, wanted in related.where.items()]
             source = Source(name, key.table, key, value, related.type or _type_of(target), related.relation, where)
@@ -105,7 +106,7 @@ class _MapperResolver:
             spelled = caseless_key(value) if value.foreign_keys else None
             if spelled is not None:
                 rows &= Restriction([value.is_not(None)], [(spelled, value)])
-            yield source.restricted(rows, entities)
+            yield source._replace(is_foreign_key=is_foreign_key).restricted(rows, entities)
         for name, attribute in entity.attributes.items():
             value = _column(mapper, attribute)
             kind = None if isinstance(value.type, TypeDecorator) else next(python_types(value.type), None)
