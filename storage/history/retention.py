@@ -19,7 +19,7 @@ from ringward.model.history import ItemKind
 from ringward.model.pacer import paced_step
 from ringward.model.renames.log import RenameLog
 from ringward.storage.base import RetentionReport
-from ringward.storage.history.entries import IS_HIDDEN, time_in, time_of
+from ringward.storage.history.entries import IS_HIDDEN, SCHEMA_ENTRIES, time_in, time_of
 from ringward.storage.history.scans import Sql, SqlRunner, windows
 from ringward.storage.tables import TUPLES
 
@@ -67,8 +67,15 @@ _OF_WATERMARK = f"tenant = '{WATERMARK_TENANT}'"
 WATERMARK = f"SELECT max(value) FROM ringward.history WHERE {_OF_WATERMARK}"
 """SQL for the value that ``watermark_of`` takes."""
 
-LAST_TRUNCATION = "SELECT max(changed_at) FROM ringward.history WHERE tenant = '(truncation)'"
-"""SQL for when TRUNCATE has emptied the table, and left only the entries in live rows (migration 15); null if never."""
+LAST_TRUNCATION = f"""
+SELECT max(changed_at) FROM ringward.history AS mark WHERE tenant = '(truncation)' AND NOT EXISTS (
+    {SCHEMA_ENTRIES} AND changed_at < mark.changed_at LIMIT 1 OFFSET 0
+)
+"""
+"""SQL for when a TRUNCATE has left a tenant only the entries in live rows (migration 15); null if none has.
+
+An earlier entry of a schema shows that the table was filled again, as by a restore.
+"""
 
 
 class OldEntries(Protocol):
@@ -216,7 +223,7 @@ async def read_watermark(runner: SqlRunner) -> datetime | None:
 
 async def read_oldest_time(runner: SqlRunner, tenant: str) -> datetime | None:
     """See ``HistoryStore.oldest_time``."""
-    ((truncated_at,),) = await runner.fetch(Sql(LAST_TRUNCATION))
+    ((truncated_at,),) = await runner.fetch(Sql(LAST_TRUNCATION, (tenant,)))
     oldest = Sql("SELECT min(changed_at) FROM ringward.entries WHERE tenant = $1", (tenant,))
     ((time,),) = await runner.fetch(oldest.then("AND changed_at >= {0}", truncated_at) if truncated_at else oldest)
     return time_in(time) if time is not None else cast("datetime | None", truncated_at)

@@ -16,7 +16,17 @@ from ringward.storage.history import undo as undo_parts
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.sqlite import SqliteStorage
-from tests.corrections.undo_calls import ALL_DOCS, BAN, as_call, call, outcomes, run_sql, undo, write_until
+from tests.corrections.undo_calls import (
+    ALL_DOCS,
+    BAN,
+    as_call,
+    call,
+    move_entries_to_table,
+    outcomes,
+    run_sql,
+    undo,
+    write_until,
+)
 from tests.support.client import tuple_message
 from tests.support.eventually import eventually
 from tests.support.insight_calls import history
@@ -150,6 +160,7 @@ async def test_new_times_of_a_row_that_is_older_than_the_history_need_the_earlie
     async with running(stored_in) as node:
         await node.client.write_schema(SCHEMA)
         await node.client.write(BAN)
+        await move_entries_to_table(stored_in)
         await run_sql(stored_in, "DELETE FROM ringward.history")
         for row in (BAN, "doc:2#viewer@user:ann"):
             await write_until(as_call(node.client), row, 2**32)

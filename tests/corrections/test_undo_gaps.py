@@ -10,7 +10,18 @@ from ringward.corrections import undo as undo_service
 from ringward.node.node import opened_storage
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.storage.postgres.settings import PostgresSettings
-from tests.corrections.undo_calls import ALL_DOCS, BAN, as_call, call, outcomes, run_sql, undo, write_until
+from tests.corrections.undo_calls import (
+    ALL_DOCS,
+    BAN,
+    as_call,
+    call,
+    move_entries_to_table,
+    outcomes,
+    run_sql,
+    truncate,
+    undo,
+    write_until,
+)
 from tests.support.insight_calls import history
 from tests.support.insight_nodes import SCHEMA, refusal, running
 
@@ -63,10 +74,56 @@ async def test_a_row_on_which_history_and_state_disagree_is_left(stored_in):
         await client.write_schema(SCHEMA)
         await client.write(GRANT)
         await client.write("doc:2#viewer@user:ann")
+    await move_entries_to_table(stored_in)
     await run_sql(stored_in, "DELETE FROM ringward.tuples WHERE entity_id = '1'")
     async with client_on(stored_in) as client:
         await write_until(as_call(client), GRANT, 2**32)
         assert outcomes(await undo(client)) == {GRANT: "UNKNOWN_TIMES"}
+
+
+@with_and_without_state
+async def test_a_row_that_sql_has_deleted_with_its_entry_does_not_return(postgres, is_collected):
+    async with client_on(postgres) as client:
+        await client.write_schema(SCHEMA)
+        await client.write(GRANT)
+        await client.write("doc:2#viewer@user:ann")
+    await run_sql(postgres, "DELETE FROM ringward.tuples WHERE entity_id = '1'")
+    async with client_on(postgres) as client:
+        await write_until(as_call(client), GRANT, 2**32)
+    async with client_on(postgres, is_collected=is_collected) as client:
+        assert outcomes(await undo(client)) == {GRANT: "REMOVE"}
+
+
+async def test_a_grant_whose_end_was_truncated_does_not_become_permanent(stored_in):
+    async with client_on(stored_in) as client:
+        await client.write_schema(SCHEMA)
+        await client.write(GRANT)
+        await write_until(client, GRANT, 2**32)
+        await truncate(stored_in)
+        await write_until(as_call(client), GRANT, 2**33)
+    async with client_on(stored_in, is_collected=True) as client:
+        assert outcomes(await call(client, "Plan")) == {GRANT: "UNKNOWN_TIMES"}
+
+
+async def test_a_call_from_before_a_truncation_is_not_undone(any_node):
+    client = any_node.client
+    await client.write_schema(SCHEMA)
+    await as_call(client).write(BAN)
+    await write_until(client, BAN, 2**32)
+    await truncate(any_node.database)
+    assert (await refusal(call(client, "Plan")))[0] is grpc.StatusCode.NOT_FOUND
+
+
+async def test_a_history_that_was_truncated_and_loaded_again_is_complete(postgres):
+    async with client_on(postgres) as client:
+        await client.write_schema(SCHEMA)
+        await as_call(client).write(GRANT)
+        await run_sql(
+            postgres,
+            "CREATE TEMPORARY TABLE saved AS TABLE ringward.history; TRUNCATE ringward.history;"
+            " INSERT INTO ringward.history OVERRIDING SYSTEM VALUE TABLE saved",
+        )
+        assert outcomes(await undo(client)) == {GRANT: "REMOVE"}
 
 
 @pytest.mark.slow
@@ -120,6 +177,7 @@ async def test_the_plan_warns_if_until_is_a_whole_second_in_which_the_calls_go_o
     await as_call(client).write(BAN)
     second = "1000000" if any_node.database.engine is DatabaseEngine.SQLITE else "interval '1s'"
     later = f"UPDATE ringward.history SET changed_at = changed_at + {second} WHERE relation = 'blocked'"
+    await move_entries_to_table(any_node.database)
     await run_sql(any_node.database, later)
     last = (await history(client))[0].time
     (warning,) = (await call(client, "Plan", until={"seconds": last.seconds})).summary.warnings

@@ -8,6 +8,7 @@ import asyncpg
 from ringward.node.settings import DatabaseEngine
 from ringward.proto.ringward.v1 import changes_pb2
 from ringward.proto.ringward.v1 import undo_pb2 as pb
+from ringward.storage.postgres.migrations.write_function import RELEASE_ENTRY
 from tests.support.client import Client, tuple_message
 
 BAN = "doc:1#blocked@user:ann"
@@ -65,3 +66,9 @@ async def run_sql(database, statement):
 def truncate(database):
     verb = "DELETE FROM" if database.engine is DatabaseEngine.SQLITE else "TRUNCATE"
     return run_sql(database, f"{verb} ringward.history")
+
+
+async def move_entries_to_table(database):
+    """Put the entries that live rows hold on PostgreSQL where those of a large write are."""
+    if database.engine is DatabaseEngine.POSTGRES:
+        await run_sql(database, f"UPDATE ringward.tuples SET {RELEASE_ENTRY}")

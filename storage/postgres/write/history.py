@@ -95,7 +95,7 @@ async def decide_undo(
     if await EpochReader().is_lost(connection.fetch, timeline, undo.planned_at):
         raise plan_lost()
     marks = await connection.fetch(MARKS, tenant)
-    truncated_at = await connection.fetchval(LAST_TRUNCATION)
+    truncated_at = await connection.fetchval(LAST_TRUNCATION, tenant)
     decisions = UndoDecisions(tenant, undo, marks=marks, time=time, truncated_at=truncated_at)
     for part in parts:
         decisions.begin(part)

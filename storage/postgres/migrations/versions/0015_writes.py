@@ -148,6 +148,28 @@ BEGIN
     RETURN NULL;
 END $$
 """
+# The entries in rows outlast a TRUNCATE of the history, so its oldest entry no longer tells an undo what is missing.
+# As in step 9, a restore must find all tables empty, and the worker of a subscription receives the publisher's entry.
+_RECORD_TRUNCATION = (
+    f"""
+    CREATE OR REPLACE FUNCTION ringward.record_truncation() RETURNS trigger LANGUAGE plpgsql
+    SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+    BEGIN
+        INSERT INTO ringward.history (changed_at, kind, was_deleted, tenant, {_AUTHOR})
+        SELECT clock_timestamp(), 5, true, '(truncation)', '', '', '' FROM ringward.horizon;
+        RETURN NULL;
+    END $$
+    """,
+    """CREATE TRIGGER truncation AFTER TRUNCATE ON ringward.history
+    WHEN (current_query() IS NOT NULL) EXECUTE FUNCTION ringward.record_truncation()""",
+    "ALTER TABLE ringward.history ENABLE ALWAYS TRIGGER truncation",
+)
+# 0.9.0 would take the entries that outlasted a TRUNCATE for a complete history.
+_REMOVE_TRUNCATED = """
+DELETE FROM ringward.history AS old USING ringward.history AS mark
+WHERE mark.tenant = '(truncation)' AND old.kind = 1 AND old.changed_at < mark.changed_at
+    AND NOT EXISTS (SELECT FROM ringward.history WHERE kind = 3 AND changed_at < mark.changed_at)
+"""
 # The view names no column with transaction ids, since a repair could then no longer rewrite it.
 _VIEW = f"""
 CREATE VIEW ringward.entries AS
@@ -174,7 +196,7 @@ DO $$ DECLARE name text; BEGIN
         EXECUTE 'GRANT SELECT ON ringward.entries TO ' || name;
     END LOOP;
     GRANT EXECUTE ON FUNCTION ringward.lock, ringward.write TO PUBLIC;
-    REVOKE EXECUTE ON FUNCTION ringward.move_entries FROM PUBLIC;
+    REVOKE EXECUTE ON FUNCTION ringward.move_entries, ringward.record_truncation FROM PUBLIC;
 END $$
 """
 
@@ -210,6 +232,7 @@ def upgrade() -> None:
         _RAISE_IDS,
         _MOVE_ENTRIES,
         ADD_ENTRY_TRIGGER,
+        *_RECORD_TRUNCATION,
         _VIEW,
         LOCK,
         WRITE,
@@ -227,6 +250,8 @@ def downgrade() -> None:
     for statement in (
         _STOP_WRITES,
         _COPY_ENTRIES.format("ringward.tuples"),
+        _REMOVE_TRUNCATED,
+        "DROP FUNCTION ringward.record_truncation CASCADE",
         "ALTER TABLE ringward.history RENAME was_deleted TO is_deletion",
         "ALTER FUNCTION ringward.record_tenant_changes RENAME TO record_tenants",
     ):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import asyncpg
 import pytest
@@ -13,7 +14,10 @@ from ringward.model.tuples import EntityRef
 from ringward.storage.base import Changeset
 from ringward.storage.history.erasure import SubjectEraser
 from ringward.storage.history.pages import HistoryScan, read_history
+from ringward.storage.postgres.admin.migrating import Migrations
+from ringward.storage.postgres.admin.readiness import open_connection
 from ringward.storage.postgres.pool.sessions import SESSION_SETTINGS
+from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write import row_entries
 from ringward.storage.postgres.write.history import PostgresTable
 from ringward.storage.postgres.write.row_entries import BY_INDEX_ORDER, RowScan, read_row_entries
@@ -183,6 +187,17 @@ async def test_a_deleted_row_keeps_no_author_and_its_entry_expires(store, connec
     assert await places_of(connection, "zoe-4711") == ["history"]
     assert await store.history.remove(0) == 2
     assert await places_of(connection, "zoe-4711") == []
+
+
+async def test_entries_that_outlast_a_truncation_are_shown_but_not_handed_to_0_9(store, database, connection):
+    await write_to(store, "t", [Changeset([GRANT])])
+    await connection.execute("TRUNCATE ringward.history")
+    await write_to(store, "t", [Changeset([OTHER])])
+    later, _ = await entries(store)
+    assert await store.history.oldest_time("t") == later.time
+    await store.close()
+    await Migrations(partial(open_connection, PostgresSettings(database))).down(14)
+    assert await connection.fetchval("SELECT array_agg(entity_id) FROM ringward.history WHERE kind = 1") == ["2"]
 
 
 async def test_an_erasure_leaves_the_author_in_no_table(store, connection, monkeypatch):
