@@ -58,7 +58,7 @@ class HistoryTable(Protocol):
         """
 
 
-class Window(NamedTuple):
+class ScanWindow(NamedTuple):
     """The rows that a scan examines next.
 
     Attributes:
@@ -70,7 +70,7 @@ class Window(NamedTuple):
     end: HistoryPosition | None
 
 
-Turn = Callable[[], Awaitable[Window | None]]
+Turn = Callable[[], Awaitable[ScanWindow | None]]
 """Finds the next window of a scan; None if there is none that way."""
 
 
@@ -102,7 +102,7 @@ class HistoryScan:
         if where.is_deletion is not None:
             self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
         self._turns = deque(self._plan())
-        self._window: Window | None = None
+        self._window: ScanWindow | None = None
         self.rows: list[Sequence[Any]] = []
         self.rest = None if any("\0" in value for value in self._equal.values()) else start  # no stored text has NUL
 
@@ -135,18 +135,18 @@ class HistoryScan:
         # The first window is short. Where most rows match, finding the end of a full one costs more than the page.
         return [min(self._limit, full), *[full] * max(1, max_scanned // full)]
 
-    async def _in_order(self, size: int) -> Window:
+    async def _in_order(self, size: int) -> ScanWindow:
         """Return the window of the next ``size`` rows of the table."""
         assert self.rest is not None
         index, columns = _index_for(self._equal)
         source = self._table.source(index)
         key = {column: self._equal[column] for column in ("tenant", *columns)}
         if key == self._equal and not self._tests:
-            return Window(source, None)  # every row matches
+            return ScanWindow(source, None)  # every row matches
         statement = _select("changed_at, id", source, key, ())
         arguments = (*self.rest, *self._end, *key.values(), size - 1)
         rows = await self._table.fetch(f"{statement} LIMIT 1 OFFSET ${len(arguments)}", arguments)
-        return Window(source, HistoryPosition(*rows[0]) if rows else None)
+        return ScanWindow(source, HistoryPosition(*rows[0]) if rows else None)
 
 
 async def read_history(

@@ -21,7 +21,7 @@ import asyncpg
 from ringward.model.history import HistoryFilter, ItemKind
 from ringward.model.tuples import RelationTuple
 from ringward.storage.history.entries import COLUMNS, HistoryPosition
-from ringward.storage.history.pages import HistoryScan, Turn, Window
+from ringward.storage.history.pages import HistoryScan, ScanWindow, Turn
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.tables import TUPLES
 
@@ -84,15 +84,15 @@ class RowScan(HistoryScan):
         first, *others = (partial(self._by_time, size) for size in self._window_sizes())
         return [partial(self._by_key, _FEW_ROWS), first, partial(self._by_key, _MANY_ROWS), *others]
 
-    async def _by_time(self, size: int) -> Window:
+    async def _by_time(self, size: int) -> ScanWindow:
         """Return a window of at least ``size`` rows, which ends with a whole transaction."""
         assert self.rest is not None
         arguments = (self._equal["tenant"], self.rest.time, self._end.time, size - 1)
         rows = await self._table.fetch(_WINDOW_END, arguments)
         found = f"tenant = {self._places['tenant']} AND written_at BETWEEN $3 AND $1 ORDER BY written_at DESC"
-        return Window(_source(found), HistoryPosition(rows[0][0], 0) if rows else None)
+        return ScanWindow(_source(found), HistoryPosition(rows[0][0], 0) if rows else None)
 
-    async def _by_key(self, most: int) -> Window | None:
+    async def _by_key(self, most: int) -> ScanWindow | None:
         """Return all rows of the entity or of the subject, whichever has fewer; None if both have over ``most``."""
         window = None
         for columns in _INDEXES:
@@ -104,7 +104,7 @@ class RowScan(HistoryScan):
             ((count,),) = await self._table.fetch(statement, (most + 1, *(self._equal[column] for column in led)))
             if count <= most:
                 found = _in_index(columns, [self._places[column] for column in led])
-                window = Window(_source(f"{_LIVE} AND {found}"), None)
+                window = ScanWindow(_source(f"{_LIVE} AND {found}"), None)
                 most = count
             if count <= self._limit:
                 break
