@@ -27,7 +27,7 @@ from tests.support.extended import if_extended
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, migrate, postgres_server, replica_of
 from tests.support.store_examples import head_of, tuples, tuples_at
-from tests.support.store_reads import DOC, update_since, xid
+from tests.support.store_reads import DOC, changes, update_since, xid
 from tests.support.writes import write_to
 
 ANN, BEN, EVE = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "eve"))
@@ -128,6 +128,8 @@ async def test_data_recent_history_and_snap_tokens_are_kept(target: PostgresServ
         (commit,) = await store.feed.commits_since("t1", snapshots[1], 9)
         assert sorted(str(change.item) for change in commit.changes) == [ANN, EVE]
         assert commit.snapshot == snapshots[2]
+        await write_to(store, "t1", [Changeset(tuples_deleted=tuples(BEN))])  # its entry is still in its row
+        assert await changes(store, "t1") == [f"-{BEN}", f"+{EVE}", f"-{ANN}", f"+{BEN}", f"+{ANN}"]
 
 
 @pytest.mark.slow
