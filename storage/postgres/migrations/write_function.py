@@ -11,6 +11,7 @@ The arguments of ``write``; a null skips the step that it is for:
     _version, _step         the schema version and the last step of a rename that the tenant must have
     _authors                the setting that names the authors for the history's trigger (step 8)
     _row_authors            instead, for a transaction that only adds relationships: callers, request ids and reasons
+    _are_new                whether to try first without looking for the relationships, which saves a fifth of the time
 
 Rows come as arrays of text with one sub-array for each column. A *place* is that of a write in its group, from 0 on.
 The result ``deleted`` has the place of each deleted item, unless it is negative.
@@ -186,14 +187,29 @@ _EXPAND_PATTERNS = f"""
     END IF;
 """
 
-# Under shared locks, another transaction may have added a row since the snapshot. The snap token of this one would not
-# see that row, so it is not skipped, and violates the unique index. Ids are given out in the order of the rows.
-_ADD_TUPLES = f"""
+# Ids are given out in the order of the rows.
+_INSERT_TUPLES = f"""
     INSERT INTO ringward.tuples (tenant, {", ".join(_KEY)}, written_at, caller, request_id, reason)
     SELECT _tenant, {", ".join(_KEY)}, CASE WHEN _row_authors IS NOT NULL THEN at END,
         _row_authors[1][place::integer + 1], _row_authors[2][place::integer + 1], _row_authors[3][place::integer + 1]
     FROM {_given("_tuples", *_KEY, "place")}
-    WHERE {_live("tuples", _KEY, "_row_authors IS NULL OR pg_visible_in_snapshot(created, taken)")} IS NOT TRUE;
+"""
+# Under shared locks, another transaction may have added a row since the snapshot. The snap token of this one would not
+# see that row, so it is not skipped, and violates the unique index.
+_ADD_TUPLES = f"""
+    IF _are_new THEN
+        BEGIN
+            {_INSERT_TUPLES};
+        EXCEPTION WHEN unique_violation THEN
+            _are_new = false;
+        END;
+    END IF;
+    IF NOT _are_new THEN
+        {_INSERT_TUPLES}
+        WHERE {_live("tuples", _KEY, "_row_authors IS NULL OR pg_visible_in_snapshot(created, taken)")} IS NOT TRUE;
+        GET DIAGNOSTICS added = ROW_COUNT;
+        has_skipped = added < array_length(_tuples, 2);
+    END IF;
 """
 
 _ADD_ATTRIBUTES = f"""
@@ -234,14 +250,15 @@ _CHANGE_SCHEDULE = f"""
 WRITE = f"""
 CREATE OR REPLACE FUNCTION ringward.write(
     _tenant text, _locks bigint[], _shared_locks integer, _attempt uuid, _times float8[], _version text, _step text,
-    _authors text, _row_authors text[], _deleted_tuples text[], _patterns text[], _tuples text[],
+    _authors text, _row_authors text[], _are_new boolean, _deleted_tuples text[], _patterns text[], _tuples text[],
     _deleted_attributes text[], _attributes text[], _schedule text[], _is_timed boolean,
     OUT refusal text, OUT at timestamptz, OUT xid xid8, OUT epoch bigint, OUT taken pg_snapshot, OUT id_offset bigint,
-    OUT has_times boolean, OUT deleted integer[], OUT has_listeners boolean
+    OUT has_times boolean, OUT deleted integer[], OUT has_skipped boolean, OUT has_listeners boolean
 ) LANGUAGE plpgsql
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_sort = off SET jit = off
 SET row_security = off AS $$
 DECLARE
+    added integer;
     authors jsonb;
     places jsonb;
     ignored text;

@@ -27,7 +27,7 @@ from ringward.storage.schedule import (
     schedule_change,
 )
 
-K = TypeVar("K")
+K = TypeVar("K", bound=Sequence[str])
 V = TypeVar("V")
 
 USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabled scan's cost would trigger the JIT
@@ -38,7 +38,7 @@ NO_SORT = "SET LOCAL enable_sort = off;"
 FIND_BY_KEY = USE_INDEXES + NO_SORT
 """SQL to run before statements that look up rows by key, and choose their index by its order."""
 
-ROWS_PER_CALL = 1000  # what the event loop encodes in about a millisecond
+_ROWS_PER_CALL = 1000  # what the event loop encodes in about a millisecond
 _NOT_COUNTED = "-1"
 
 
@@ -140,19 +140,18 @@ class NetChange:
 
     def parts(self) -> Iterator[NetChange]:
         """Yield changes of limited size that have the same effect, if they are applied in order."""
-        sources = (self.deleted_tuples, self.patterns, self.tuples, self.deleted_attributes)
-        if sum(map(len, sources)) <= ROWS_PER_CALL:
-            if any(sources):
+        size = len(self.deleted_tuples) + len(self.patterns) + len(self.tuples) + len(self.deleted_attributes)
+        if size <= _ROWS_PER_CALL:
+            if size:
                 yield self
             return
-        parts = chain(
+        yield from chain(
             (NetChange(patterns=some) for some in _slices(self.patterns)),
             (NetChange(deleted_tuples=some, schedule=self._times_of(some)) for some in _slices(self.deleted_tuples)),
             (NetChange(tuples=some, schedule=self._times_of(some)) for some in _slices(self.tuples)),
             (NetChange(deleted_attributes=some) for some in _slices(self.deleted_attributes)),
             (NetChange(attributes=some) for some in _slices(self.attributes)),
         )
-        yield from parts
         if self.is_timed:
             yield NetChange(is_timed=True)
 
@@ -161,7 +160,10 @@ class NetChange:
         values = [(*key, *map(str, encode_value(value))) for key, value in self.attributes.items()]
         times = [["" if value is None else str(value) for value in row.values] for row in self.schedule.values()]
         return (
-            *map(_with_places, (self.deleted_tuples, self.patterns, self.tuples, self.deleted_attributes)),
+            _with_places(self.deleted_tuples),
+            _with_places(self.patterns),
+            _with_places(self.tuples),
+            _with_places(self.deleted_attributes),
             array_literal(zip(*values, strict=True)) if values else None,
             array_literal(zip(*times, strict=True)) if times else None,
             self.is_timed,
@@ -205,11 +207,11 @@ def array_literal(columns: Iterable[Iterable[str]]) -> str:
     return '{{"' + '"},{"'.join(escaped) + '"}}'
 
 
-def _with_places(rows: Mapping[Sequence[str], str]) -> str | None:
+def _with_places(rows: Mapping[K, str]) -> str | None:
     return array_literal([*zip(*rows, strict=True), rows.values()]) if rows else None
 
 
 def _slices(rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
     items = iter(rows.items())
-    while some := dict(islice(items, ROWS_PER_CALL)):
+    while some := dict(islice(items, _ROWS_PER_CALL)):
         yield some

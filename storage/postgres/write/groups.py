@@ -25,6 +25,7 @@ from itertools import chain
 from typing import NamedTuple
 
 import asyncpg
+from cachetools import TTLCache
 
 from ringward.model.errors import FailedPrecondition, LimitExceeded, NotFound, OutcomeUnknown, Unavailable
 from ringward.model.history import SCHEDULE_AUTHOR, Author
@@ -81,6 +82,8 @@ from ringward.storage.write_queue import (
 )
 
 _MAX_RUNNING = 4  # groups of one tenant; an import sends as many batches at once
+_MIN_NEW_ROWS = 20  # for trying without a search for duplicates, which uses up a second transaction id
+_DUPLICATES_S = 10.0  # for how long a tenant that has written a relationship again is expected to do so
 
 
 class _WriteRows(NamedTuple):
@@ -98,6 +101,7 @@ class GroupCommitter:
 
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
+        self._with_duplicates: TTLCache[str, None] = TTLCache(10_000, _DUPLICATES_S)
         # One tenant gets at most half of the permits (``permits.py``), if the pool has enough for that.
         max_running = min(max(2, settings.max_connections // 4), _MAX_RUNNING)
         limits = QueueLimits(
@@ -153,7 +157,8 @@ class GroupCommitter:
 
     async def _commit(self, group: WriteGroup) -> Sequence[AppliedChange]:
         """Commit a group, and return a result for each write that was sealed; see ``CommitGroup``."""
-        transaction = _GroupTransaction(group)
+        is_large = sum(write.rows for write in group.writes) >= _MIN_NEW_ROWS
+        transaction = _GroupTransaction(group, are_new=is_large and group.tenant not in self._with_duplicates)
         try:
             record = await self._run(transaction)
         except (NotFound, RenamesChanged) as error:
@@ -163,6 +168,8 @@ class GroupCommitter:
                 if write.refusal is None and (write.schema or isinstance(error, RenamesChanged)):
                     write.refusal = error
             raise Regroup from error
+        if record.has_skipped:
+            self._with_duplicates[group.tenant] = None
         deleted = Counter(record.deleted)
         deleted[0] += transaction.deleted_by_filters
         return [AppliedChange(record.snapshot, deleted[place]) for place in range(len(group.committing))]
@@ -193,13 +200,17 @@ class GroupCommitter:
 class _GroupTransaction:
     """The attempts to commit one group.
 
+    Args:
+        are_new: See ``WriteCall``.
+
     Attributes:
         only_adds: Whether the next attempt takes shared locks, and stores the authors in the rows.
         deleted_by_filters: How many items a write that runs alone has deleted directly by its filters.
     """
 
-    def __init__(self, group: WriteGroup) -> None:
+    def __init__(self, group: WriteGroup, *, are_new: bool) -> None:
         self.group = group
+        self._are_new = are_new
         self.only_adds = group.only_adds
         self.deleted_by_filters = 0
         self._deletes = {write: split_deletes(write.change) for write in group.writes}
@@ -263,15 +274,15 @@ class _GroupTransaction:
         """Return the call for some writes, without its rows; raise as ``authors_setting``."""
         schema = next((write.schema for write in writes if write.schema), None)
         authors = [write.author for write in writes]
+        call = WriteCall(self.group.tenant, schema=schema, renames=writes[0].renames)
         if self.only_adds:
-            return WriteCall(self.group.tenant, schema=schema, renames=writes[0].renames, row_authors=authors)
+            return call._replace(row_authors=authors, are_new=self._are_new)
         # The function itself names the author of the rows that a pattern finds.
         keys = (
             chain((row for row in deleted if not isinstance(row, RowPattern)), *(each.keys for each in changesets))
             for deleted, changesets in rows
         )
-        setting = authors_setting(authors, keys)
-        return WriteCall(self.group.tenant, schema=schema, renames=writes[0].renames, authors=setting)
+        return call._replace(authors=authors_setting(authors, keys))
 
     async def _matches(
         self, connection: asyncpg.Connection, writes: Sequence[QueuedWrite]

@@ -16,7 +16,7 @@ from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.snapshots import raised, trimmed
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.postgres.write.permits import TransactionKind
-from ringward.storage.postgres.write.transaction_record import WRITE, TransactionRecord, WriteCall
+from ringward.storage.postgres.write.transaction_record import TransactionRecord, WriteCall, record_transaction
 
 ABANDONED = "(abandoned)"  # no tenant's id has parentheses
 """The tenant of the empty transactions."""
@@ -51,8 +51,7 @@ async def settle(connection: asyncpg.Connection, *, attempt: str, sent_at: float
         snapshot = raised(trimmed(Snapshot(0, 0, frozenset(unseen)), xid), id_offset)._replace(epoch=epoch)
         record = TransactionRecord(tenant, attempt, xid, created_at, snapshot, deleted=deleted or ())
         return None if tenant == ABANDONED else record
-    call = WriteCall(ABANDONED)
-    call.record_in(*await connection.fetch(WRITE, *call.arguments(attempt)), attempt)
+    await record_transaction(connection, WriteCall(ABANDONED), attempt)
     # A missing row proves a rollback only if garbage collection cannot have removed it.
     if not await connection.fetchval(_IS_KEPT, sent_at):
         raise Unavailable("the transaction's row may have been collected")

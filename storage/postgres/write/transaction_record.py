@@ -26,10 +26,9 @@ from ringward.storage.postgres.write.changes import NetChange, array_literal
 from ringward.storage.postgres.write.locks import Locks
 from ringward.storage.write_queue import RenamesChanged
 
+_ROWS = ", ".join(f"${number}::text::text[]" for number in range(11, 17))
 WRITE = f"""
-SELECT * FROM ringward.write(
-    $1, $2, $3, $4::text::uuid, $5, $6, $7, $8, {", ".join(f"${number}::text::text[]" for number in range(9, 16))}, $16
-)
+SELECT * FROM ringward.write($1, $2, $3, $4::text::uuid, $5, $6, $7, $8, $9::text::text[], $10, {_ROWS}, $17)
 """  # noqa: S608 - numbers
 """SQL that takes ``WriteCall.arguments``."""
 
@@ -78,6 +77,7 @@ class TransactionRecord(NamedTuple):
         snapshot: Its ids have the id offset added.
         has_times: Whether the tenant had rows in the schedule, live or not, when the transaction held its locks.
         deleted: For each item that the deletes of a write have removed, the place of that write in its group.
+        has_skipped: Whether a relationship that it writes was there already.
         has_listeners: Whether another node may be waiting for a notification of the commit.
     """
 
@@ -89,6 +89,7 @@ class TransactionRecord(NamedTuple):
     has_times: bool = False
     deleted: Sequence[int] = ()
     id_offset: int = 0
+    has_skipped: bool = False
     has_listeners: bool = True
 
 
@@ -99,6 +100,7 @@ class WriteCall(NamedTuple):
         renames: The log that the tenant must have; None if the changes are right for any.
         authors: The result of ``authors_setting``.
         row_authors: Instead, the author of each write, if the whole transaction only adds these relationships.
+        are_new: Whether none of the relationships is likely to exist. That saves time if true, and costs time if not.
     """
 
     tenant: str
@@ -107,6 +109,7 @@ class WriteCall(NamedTuple):
     renames: RenameLog | None = None
     authors: str | None = None
     row_authors: Sequence[Author] = ()
+    are_new: bool = False
 
     def arguments(
         self, attempt: str | None, locks: Locks | None = None, *, begin_by: float = inf, commit_by: float = inf
@@ -130,6 +133,7 @@ class WriteCall(NamedTuple):
             None if self.renames is None else self.renames.last_text,
             self.authors,
             row_authors.encode(errors="replace").decode() if self.row_authors else None,
+            self.are_new,
             *rows.arguments(),
         )
 
@@ -139,7 +143,7 @@ class WriteCall(NamedTuple):
         Raises as ``ensure_counter``, NotFound (SCHEMA_NOT_FOUND) if the tenant lacks the required schema,
         RenamesChanged if it has another log, and CallRefused.
         """
-        refusal, created_at, xid, epoch, taken, id_offset, has_times, deleted, has_listeners = result
+        refusal, created_at, xid, epoch, taken, id_offset, has_times, deleted, has_skipped, has_listeners = result
         if refusal == "counter":
             ensure_counter(next_id=snapshot_of(taken).xmax, newest_id=xid)
         if refusal == "renames":
@@ -150,7 +154,16 @@ class WriteCall(NamedTuple):
             raise CallRefused(needs_exclusive_locks=refusal == "times")
         snapshot = raised(trimmed(snapshot_with(snapshot_of(taken), xid), xid), id_offset)._replace(epoch=epoch)
         return TransactionRecord(
-            self.tenant, attempt, xid, created_at, snapshot, has_times, deleted or (), id_offset, has_listeners
+            self.tenant,
+            attempt,
+            xid,
+            created_at,
+            snapshot,
+            has_times,
+            deleted or (),
+            id_offset,
+            bool(has_skipped),
+            has_listeners,
         )
 
 
@@ -159,12 +172,12 @@ def new_attempt() -> str:
     return f"{time_ns():016x}{random.getrandbits(64):016x}"
 
 
-async def record_transaction(connection: asyncpg.Connection, call: WriteCall) -> TransactionRecord:
+async def record_transaction(connection: asyncpg.Connection, call: WriteCall, attempt: str = "") -> TransactionRecord:
     """Give an open transaction that holds its locks its id and its row, and change rows.
 
     Raises as ``WriteCall.record_in``.
     """
-    attempt = new_attempt()
+    attempt = attempt or new_attempt()
     (result,) = await connection.fetch(WRITE, *call.arguments(attempt))
     return call.record_in(result, attempt)
 

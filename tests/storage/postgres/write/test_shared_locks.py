@@ -45,14 +45,24 @@ async def test_a_large_addition_holds_up_a_deletion_and_no_other_addition(databa
     assert (deleted, snapshot.sees(first.id)) == (1, True)
 
 
-async def test_the_token_of_an_addition_sees_a_row_that_another_was_adding(database, connection):
+@pytest.mark.parametrize("count", [2, 50])
+async def test_the_token_of_an_addition_sees_a_row_that_another_was_adding(database, connection, count):
     async with opened(database) as store:
         async with connection.transaction():
             first = await add_without_commit(connection, viewers(1))
-            adding = asyncio.create_task(write_to(store, "t1", [Changeset(viewers(2))]))
+            adding = asyncio.create_task(write_to(store, "t1", [Changeset(viewers(count))]))
             await eventually(lambda: connection.fetchval(_WAITING))
         assert xid(await adding) > first.id
-        assert await tuples_at(store, await adding) == [*map(str, viewers(2))]
+        assert await tuples_at(store, await adding) == [*map(str, viewers(count))]
+
+
+async def test_only_the_first_of_several_additions_with_a_late_duplicate_inserts_rows_in_vain(database, connection):
+    async with opened(database) as store:
+        await write_to(store, "t1", [Changeset(viewers(1))])
+        for doc in "234":
+            written = await write_to(store, "t1", [Changeset([*viewers(99, doc), *viewers(1)])])
+        assert len(await tuples_at(store, written)) == 1 + 3 * 99
+    assert await connection.fetchval("SELECT max(id) FROM ringward.tuples") == 1 + 3 * 99 + 100
 
 
 @pytest.mark.slow
