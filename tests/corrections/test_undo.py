@@ -179,7 +179,8 @@ async def test_new_times_of_a_row_that_is_older_than_the_history_need_the_earlie
 
 
 @pytest.mark.extended
-async def test_a_ban_that_an_earlier_release_has_kept_is_not_removed(database, tmp_path):
+async def test_a_ban_that_an_earlier_release_has_kept_is_not_removed(database_without_tables, tmp_path):
+    database = database_without_tables
     async with node_running(program_of("0.5.0"), tmp_path, "postgres", database) as old:
         await old.write_schema(SCHEMA)
         await write_until(old, BAN, 2**32)

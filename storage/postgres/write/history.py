@@ -34,7 +34,7 @@ from ringward.storage.postgres.epochs import EpochReader
 from ringward.storage.postgres.horizon import TIMELINE
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.head_query import CLOCK
-from ringward.storage.postgres.rename_fence import READ_RENAME_LOG
+from ringward.storage.postgres.rename_log import READ_RENAME_LOG
 from ringward.storage.postgres.write.changes import FIND_BY_KEY
 from ringward.storage.postgres.write.row_entries import BY_INDEX_ORDER, RowScan, may_be_in_rows, read_row_entries
 from ringward.storage.reads import Page, PageRequest
