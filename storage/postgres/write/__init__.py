@@ -11,6 +11,7 @@ conflicting writes, so that the later one always has the higher transaction id.
     server_clock.py         translates deadlines to the server's clock
     filters.py, schedule.py                test preconditions, delete by broad filters, and read times
     catalog.py, history.py, decisions.py   the other tables, which are also read here
+    row_entries.py                         searches the entries of the history that live rows hold
     collection.py, scans.py                garbage collection, and the statements of erasure and retention
     lease.py                               changes of the read lease
 

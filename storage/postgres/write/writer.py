@@ -205,6 +205,8 @@ class PostgresWriter:
         try:
             (result,) = await commit(connection, WRITE, *arguments, patience_s=self._patience_s)
         except asyncpg.PostgresError as error:
+            if table_with_taken_id(error):  # a retry would take the next id, and hide that the sequence is behind
+                raise
             return CallRefused(needs_exclusive_locks=isinstance(error, (*_CONFLICTS, asyncpg.LockNotAvailableError)))
         if result["at"]:
             self._clock.note(result["at"].timestamp())

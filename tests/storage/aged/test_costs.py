@@ -33,9 +33,8 @@ UNREACHED = {
     "postgres/read/heads.py: _fetch": "a head read with another function for the position",
     "postgres/read/heads.py: _read": "reads no table",
     "postgres/read/replica.py: record_writer_start": "changes the one row of the horizon",
-    "postgres/write/fence.py: _holders": "reads no table of ours",
     "postgres/write/lease.py: _read_without_head": "reads the one row of the horizon",
-    "postgres/write/writer.py: _outcome_of": "looks up one transaction after a lost connection",
+    "postgres/write/outcomes.py: settle": "looks up one transaction after a lost connection",
     "postgres/write/writer.py: _try_disk": "only writes",
 }
 

@@ -134,12 +134,13 @@ INSERT INTO ringward.history (changed_at, id, kind, was_deleted, {_ITEM}, {_AUTH
 SELECT written_at, id, 1, false, {_ITEM}, {_AUTHOR} FROM {{}} WHERE written_at IS NOT NULL
 """
 # A statement may expire a row without clearing its entry. The second statement does that, and fires the trigger again.
-# NOT IN takes quadratic time unless the ids fit into ``work_mem``.
+# The plan is made once, perhaps for a single row, and a nested loop would take quadratic time for many.
 _MOVE_ENTRIES = f"""
 CREATE OR REPLACE FUNCTION ringward.move_entries() RETURNS trigger LANGUAGE plpgsql
-SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET work_mem = '2000MB' AS $$
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET enable_nestloop = off AS $$
 BEGIN
-    {_COPY_ENTRIES.format("old_rows")} AND id NOT IN (SELECT id FROM new_rows WHERE written_at IS NOT NULL);
+    {_COPY_ENTRIES.format("old_rows")}
+        AND NOT EXISTS (SELECT FROM new_rows AS kept WHERE kept.id = old_rows.id AND kept.written_at IS NOT NULL);
     IF EXISTS (SELECT FROM new_rows WHERE written_at IS NOT NULL AND expired < '{_history._LIVE}') THEN
         INSERT INTO ringward.tuples OVERRIDING SYSTEM VALUE
         SELECT * FROM new_rows WHERE written_at IS NOT NULL AND expired < '{_history._LIVE}'

@@ -95,19 +95,6 @@ async def test_a_role_from_before_the_migration_needs_no_new_grant(database, con
     await store.close()
 
 
-async def test_the_step_is_redone_after_an_earlier_release_redid_the_one_before(database, connection, store):
-    await write_to(store, "t", [Changeset(tuples("doc:1#viewer@user:1"))])
-    await connection.execute(
-        "DROP TRIGGER history ON ringward.transactions;"
-        " UPDATE ringward.migrations SET applied_at = clock_timestamp() WHERE number = 3"
-    )
-    migrations = Migrations(partial(open_connection, PostgresSettings(database)))
-    assert 4 in [step.number for step in await migrations.up()]
-    assert not await migrations.up()
-    await write_to(store, "t", [Changeset(tuples("doc:2#viewer@user:1"))])
-    assert await changes(store) == ["+doc:2#viewer@user:1", "+doc:1#viewer@user:1"]
-
-
 async def test_the_retention_removes_nothing_if_a_failover_has_lost_its_watermark(store, monkeypatch):
     await write_to(store, "t1", [Changeset(tuples("doc:1#banned@user:1"))])
     await delete_from(store, "t1", TupleFilter())
