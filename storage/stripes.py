@@ -6,7 +6,7 @@ whole tenant, unless it only adds relationships. All releases that share a datab
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from itertools import chain, product
 from zlib import crc32
 
@@ -20,9 +20,9 @@ MAX_STRIPES = 32
 """The most stripes that one write locks exclusively. PostgreSQL makes room for 64 locks per connection."""
 
 
-def stripe_of(key: Sequence[str]) -> int:
-    """Return the stripe of a ``RelationTuple`` or an ``EntityAttribute``, from 0 on."""
-    return crc32("\0".join(key).encode(errors="surrogatepass")) % STRIPES
+def _stripes_of_keys(keys: Iterable[Sequence[str]]) -> Iterator[int]:
+    """Yield the stripe of each ``RelationTuple`` or ``EntityAttribute``, from 0 on."""
+    return (crc32(text.encode("utf-8", "surrogatepass")) % STRIPES for text in map("\0".join, keys))
 
 
 def only_adds(change: AtomicChange) -> bool:
@@ -40,7 +40,7 @@ def stripes_of(change: AtomicChange) -> Set[int] | None:
     adds may have any number of stripes.
     """
     if only_adds(change):
-        return {stripe_of(key) for changes in change.writes for key in changes.tuples_written}
+        return set(_stripes_of_keys(change.tuples_written))
     if change.preconditions:
         return None
     keys: list[Iterable[Sequence[str]]] = [changes.keys for changes in change.writes]
@@ -52,8 +52,8 @@ def stripes_of(change: AtomicChange) -> Set[int] | None:
         else:
             return None
     stripes: set[int] = set()
-    for key in chain.from_iterable(keys):
-        stripes.add(stripe_of(key))
+    for stripe in _stripes_of_keys(chain.from_iterable(keys)):
+        stripes.add(stripe)
         if len(stripes) > MAX_STRIPES:
             return None
     return stripes

@@ -441,7 +441,10 @@ class WriteQueue:
         first = queue.waiting[0]
         if any(group.stripes is None and not (group.committing and first.change.preconditions) for group in running):
             return False
-        return first.is_large or sum(not group.writes[0].is_large for group in running) < _MAX_SMALL_GROUPS
+        small = [group for group in running if not group.writes[0].is_large]
+        # A second small group waits until it is as large as the first, so that the two share the load evenly.
+        is_enough = all(len(group.writes) <= len(queue.waiting) for group in small)
+        return first.is_large or (len(small) < _MAX_SMALL_GROUPS and is_enough)
 
     def _finish(self, group: WriteGroup, task: asyncio.Task[Sequence[AppliedChange]]) -> None:
         """End the writes of a group, or queue them again, as the table at the top says."""

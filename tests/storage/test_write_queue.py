@@ -108,6 +108,17 @@ async def test_two_small_groups_run_side_by_side_unless_their_locks_conflict(nam
     await store.step(9)
 
 
+async def test_a_second_small_group_waits_for_as_many_writes_as_the_first_has():
+    store = Store(max_running=4)
+    for names, attempts in (("abc", 1), ("de", 1), ("f", 2)):
+        for name in names:
+            store.write(name)
+        await store.step(0)
+        assert store.attempts == attempts
+    await store.step(3)
+    assert store.committed == ["abc", "def"]
+
+
 @pytest.mark.parametrize(("preconditions", "attempts"), [((), 1), ([Precondition(TupleFilter(), must_exist=True)], 2)])
 async def test_only_a_group_with_preconditions_starts_while_the_one_it_waits_for_commits(preconditions, attempts):
     store = Store(max_running=4)

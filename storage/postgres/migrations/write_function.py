@@ -246,7 +246,8 @@ _CHANGE_SCHEDULE = f"""
 """
 
 # One plan serves tables of any size. The cost of a disabled step would trigger the JIT. ``deleted`` is stored for a
-# node that loses the reply. A node that listens for commits holds the last lock in shared mode.
+# node that loses the reply. A node that listens for commits holds all of the last 32 locks in shared mode. They are
+# so many in order that writers seldom take each other for a listener.
 WRITE = f"""
 CREATE OR REPLACE FUNCTION ringward.write(
     _tenant text, _locks bigint[], _shared_locks integer, _attempt uuid, _times float8[], _version text, _step text,
@@ -288,7 +289,7 @@ BEGIN
             RAISE lock_not_available USING MESSAGE = 'the write did not reach its commit in time';
         END IF;
         ignored = set_config('lock_timeout', '0', true);
-        has_listeners = NOT pg_try_advisory_xact_lock(x'72776764'::int, 4);
+        has_listeners = NOT pg_try_advisory_xact_lock(x'72776c73'::int, pg_backend_pid() % 32);
     END IF;
 END $$
 """

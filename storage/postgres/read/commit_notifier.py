@@ -9,7 +9,7 @@ Notifications are sent after the commit, not as part of it. PostgreSQL lets only
 notification, including its wait for the disk, so all writers of all nodes would queue. Sent separately, one statement
 covers all commits made meanwhile. If a node dies between the two, the polls of the other nodes find the commit.
 A notification is a transaction of its own, so a node pauses after each; the first after a quiet time is sent at once.
-A node that listens holds an advisory lock, by which a write learns that it needs no notification while none does.
+A node that listens holds advisory locks, by which a write learns that it needs no notification while none does.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ SELECT {TIMELINE} AS timeline, (SELECT snapshot FROM {HORIZON}) AS horizon, EXIS
 ) AS has_come
 FROM unnest($1::text[], $2::pg_snapshot[]) WITH ORDINALITY AS waiting (tenant, since, place) ORDER BY place
 """  # noqa: S608 - names are constants
-# ``ringward.write`` tries this lock and keeps it until its commit, so this waits for writes that found it free.
-_MARK_LISTENER = "SELECT pg_advisory_lock_shared(x'72776764'::int, 4)"
+# ``ringward.write`` tries one of these locks, and keeps it until its commit. So this waits for writes that saw none.
+_MARK_LISTENER = "SELECT pg_advisory_lock_shared(x'72776c73'::int, place) FROM generate_series(0, 31) AS place"
 _HEARTBEAT = f"SELECT 'listening' WHERE {IS_WRITABLE}"
 _NOTIFY_INTERVAL_S = 0.02
 _POLL_S = 1.0

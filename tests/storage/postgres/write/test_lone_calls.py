@@ -226,7 +226,7 @@ async def test_the_clock_of_the_server_decides_whether_a_relationship_has_begun(
 async def test_nodes_are_notified_only_while_one_listens(database, connection):
     announced = []
     listeners = "SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database WHERE datname = current_database()"
-    listeners += " AND locktype = 'advisory' AND objsubid = 2 AND objid = 4"
+    listeners += " AND locktype = 'advisory' AND objsubid = 2 AND objid = 31 AND mode = 'ShareLock'"
     async with opened(database) as store, opened(database) as watcher:
         store._writer._announce = lambda _, has_listeners: announced.append(has_listeners)
         since = await write_to(store, "t1", [Changeset(viewers(1))])
