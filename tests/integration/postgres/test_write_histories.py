@@ -7,6 +7,7 @@ import asyncio
 import time
 from collections import Counter
 from contextlib import AsyncExitStack
+from functools import partial
 from itertools import count
 
 import asyncpg
@@ -20,7 +21,8 @@ from ringward.storage.postgres.store import PostgresStorage
 from tests.support.client import Client, tuple_message
 from tests.support.eventually import eventually, wait_until
 from tests.support.extended import if_extended
-from tests.support.postgres import postgres_server
+from tests.support.pgbouncer import pooled
+from tests.support.postgres import postgres_server, postgres_version
 from tests.support.programs import RINGWARD, read_until, started
 from tests.support.releases import NEWEST, program_of
 from tests.support.seeds import seeded
@@ -30,7 +32,10 @@ from tests.support.store_model import State
 SCHEMA = "entity user {}\nentity call { relation by @user }\nentity counter { relation at @user }"
 COUNTERS = 8
 # Commits wait for a standby that does not exist. Ending such a session commits, and loses the answer.
-_END_SESSIONS = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'ringward'"
+_END_SESSIONS = """
+SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
+"""
 _COMMITTING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 _HISTORY = "SELECT * FROM ringward.entries WHERE kind = 1 AND reason <> '' ORDER BY changed_at, id"
 
@@ -95,11 +100,16 @@ async def set_standby(admin, name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("rounds", [1, *if_extended(4)])
-async def test_no_acknowledged_write_is_missing_and_no_refused_one_is_visible(tmp_path, rounds):
+@pytest.mark.parametrize("setup", ["short", *if_extended("long", "pooler", 13, 18)])
+async def test_no_acknowledged_write_is_missing_and_no_refused_one_is_visible(tmp_path, setup):
+    rounds = 4 if setup == "long" else 1
     async with AsyncExitStack() as stack:
-        uri = stack.enter_context(postgres_server(synchronous_commit="on")).uri()
-        race = Race(stack, tmp_path, uri)
+        start = partial(postgres_version, setup) if isinstance(setup, int) else postgres_server
+        server = stack.enter_context(start(synchronous_commit="on"))
+        uri = server.uri()
+        race = Race(
+            stack, tmp_path, stack.enter_context(pooled(server, connections=20)).uri() if setup == "pooler" else uri
+        )
         for node in ("old", "a", "b"):
             await race.start(node)
         admin, store = await asyncpg.connect(uri), await PostgresStorage.open(PostgresSettings(uri))
