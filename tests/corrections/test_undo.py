@@ -12,6 +12,7 @@ from ringward.model.errors import Unavailable
 from ringward.node.settings import DatabaseEngine, DatabaseSettings
 from ringward.proto.base.v1 import service_pb2 as base
 from ringward.proto.ringward.v1 import erasure_pb2
+from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.storage.history import undo as undo_parts
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
@@ -56,6 +57,23 @@ async def test_the_plan_lists_the_bans_that_it_lifts_or_shortens(memory_node):
         (BAN, "group:spam#member@user:ann", "doc:2#blocked@user:ann", "doc:1$locked"), "doc.view"
     )
     assert (plan.summary.restored, plan.summary.removed, plan.summary.call_count) == (3, 4, 1)
+
+
+@pytest.mark.parametrize("job_writes", [True, False])
+async def test_a_row_that_the_job_changed_again_after_another_call_gets_back_what_that_call_left(any_node, job_writes):
+    client, job = any_node.client, as_call(any_node.client)
+    grant, ban = "doc:1#viewer@user:eve", "doc:1#blocked@user:eve"
+    await client.write_schema(SCHEMA)
+    if job_writes:
+        await job.write(grant, ban)
+        await client.call("Changes.Apply", ApplyRequest(tenant_id="t1", deletes=[{"tuple": tuple_message(grant)}]))
+        await job.write(grant)
+    else:
+        await client.write(grant, ban)
+        await job.call("Changes.Delete", ALL_DOCS)
+        await client.write(ban)
+        await job.call("Changes.Delete", ALL_DOCS)
+    assert outcomes(await undo(client)) == dict.fromkeys((grant, ban), "REMOVE" if job_writes else "RESTORE")
 
 
 async def test_a_row_that_is_changed_after_the_selection_is_left(any_node, monkeypatch):

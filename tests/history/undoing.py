@@ -40,8 +40,8 @@ class RowToUndo:
     """A row that selected calls have changed.
 
     Attributes:
-        earlier: The row as it would be now without the first selected change and all after it.
-        conflicts: The changes by other calls since the first selected one.
+        earlier: The row as it would be now without the selected changes that no other call has followed.
+        conflicts: The changes by other calls since the first selected one, if the last change is among them.
         may_be_unknown: Whether neither the history nor a stored state has to show ``earlier``.
     """
 
@@ -51,7 +51,10 @@ class RowToUndo:
         self.selected = [each for each in effects if selection.has(each)]
         self.first = self.selected[0]
         self.conflicts = [each for each in effects if each.time > self.first.time and not selection.has(each)]
-        self.earlier = settled(self.first.before, now)
+        self._before = self.first.before
+        if self.conflicts and self.conflicts[-1].time < self.selected[-1].time:
+            self._before, self.conflicts = self.conflicts[-1].after, []
+        self.earlier = settled(self._before, now)
         self.current = settled(tenant.rows.get(key), now)
         self.may_be_unknown = False
         self._tenant = tenant
@@ -78,7 +81,7 @@ class RowToUndo:
         return [
             each
             for each in self._tenant.erasures
-            if (each.names(self.key) or each.is_mentioned_in(self.first.before))
+            if (each.names(self.key) or each.is_mentioned_in(self._before))
             and (each in self._tenant.unfinished_erasures or self.first.time <= each.began)
         ]
 
@@ -96,7 +99,7 @@ class RowToUndo:
         if self.current is not None:
             return {"REMOVE"}
         if self.selected[-1].after is None:
-            return {UNLISTED} if self.first.before is None else {"ENDED"}
+            return {UNLISTED} if self._before is None else {"ENDED"}
         # What the calls wrote has ended by itself. The store may still have it, but no answer depends on that.
         return {UNLISTED, "ENDED", "REMOVE"} if self.key in self._tenant.rows else {UNLISTED, "ENDED"}
 

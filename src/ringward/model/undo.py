@@ -1,13 +1,15 @@
 """Decides what an undo does with a row, from the row's entries in the history (docs/adr/0034).
 
 The undo takes back some *selected* entries. A row gets back the state that it had before the first of them, unless
-another call has changed it since. Starts and ends that the schedule has applied are nobody's changes.
+another call has changed it since. If a selected entry follows that change, the row gets back what that call left.
+Starts and ends that the schedule has applied are nobody's changes.
 
     entries of a row, the selected ones in brackets        the undo
     write, [delete]                                        restores the row, with its times
     [write]                                                removes it
     write until Monday, [write until Friday]               restores the end on Monday; after that day, removes it
     write, [delete], write, delete                         leaves it
+    [write], delete, [write]                               removes it
 
 A deletion's entry has the row as it was. But new times of a relationship are recorded as a plain write, so what came
 before a write must be looked up: in the row's previous entry, or where that may be missing, in the stored state before
@@ -88,6 +90,7 @@ class RowEntries:
         first: The oldest selected entry.
         newest: The newest entry after ``first``, if there is one.
         changed_by: The newest change by another call after ``first``.
+        is_overwritten: Whether a selected entry follows ``changed_by``.
         previous: The entry before ``first``, if there is one and ``needs_earlier_state`` holds.
         was_always_stored: Whether the row is known to have been stored ever since ``first``.
     """
@@ -95,12 +98,14 @@ class RowEntries:
     first: HistoryEntry
     newest: HistoryEntry | None = None
     changed_by: HistoryEntry | None = None
+    is_overwritten: bool = False
     previous: HistoryEntry | None = None
     was_always_stored: bool = True
 
     def add_later(self, entry: HistoryEntry, *, is_selected: bool) -> None:
         """Add an entry after ``first``. Call it from the newest entry backwards, until ``changed_by`` is set."""
         self.newest = self.newest or entry
+        self.is_overwritten |= is_selected
         if not is_selected and entry.author != SCHEDULE_AUTHOR:
             self.changed_by = entry
         if entry.is_deletion or self.changed_by:
@@ -173,7 +178,7 @@ class Undo:
         newest = entries.newest or entries.first
         current = None if newest.is_deletion else _in_effect(_under(key, _row_of(newest)), time)
         wanted = _in_effect(earlier, time)
-        if entries.changed_by:
+        if entries.changed_by and not entries.is_overwritten:
             return RowUndo(key, UndoAction.LEAVE, earlier, current, UndoObstacle.CHANGED, entries.changed_by)
         if not is_known:
             return RowUndo(key, UndoAction.LEAVE, None, current, UndoObstacle.UNKNOWN_TIMES)
@@ -189,7 +194,9 @@ class Undo:
         return RowUndo(key, UndoAction.RESTORE, wanted, current)
 
     def _row_before(self, entries: RowEntries, time: float) -> tuple[bool, StoredRow | None]:
-        """Return whether a row's state before its first selected change is known, and the row if there was one."""
+        """Return whether the state that a row is to get back is known, and the row if there was one."""
+        if entries.changed_by and entries.is_overwritten:
+            return True, None if entries.changed_by.is_deletion else _row_of(entries.changed_by)
         if entries.first.is_deletion:
             return True, _row_of(entries.first)
         key = entries.first.item
