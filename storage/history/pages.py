@@ -9,7 +9,6 @@ A page may merge several scans: one for each side of ``involving``, and on Postg
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -101,7 +100,7 @@ class HistoryScan:
             self._tests.append(f"kind <= {ItemKind.ATTRIBUTE:d}")  # the column also holds versions and bundle names
         if where.is_deletion is not None:
             self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
-        self._turns = deque(self._plan())
+        self._turns_taken = 0
         self._window: ScanWindow | None = None
         self.rows: list[Sequence[Any]] = []
         self.rest = None if any("\0" in value for value in self._equal.values()) else start  # no stored text has NUL
@@ -110,9 +109,11 @@ class HistoryScan:
         """Read on from ``rest``; return False instead if the scan has used up its windows."""
         assert self.rest is not None
         while self._window is None:
-            if not self._turns:
+            turns = self._plan()  # not kept, since they refer to this object
+            if self._turns_taken == len(turns):
                 return False
-            self._window = await self._turns.popleft()()
+            self._window = await turns[self._turns_taken]()
+            self._turns_taken += 1
         source, end = self._window
         wanted = min(self._limit - len(self.rows), self._table.max_rows)
         statement = _select(COLUMNS, source, self._equal, (*self._tests, f"NOT {IS_HIDDEN}"))

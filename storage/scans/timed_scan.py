@@ -1,7 +1,7 @@
 """Scans a relation for the relationships that have or had times (``IndexedStore.scan_timed``).
 
 They are in the schedule, as live or expired rows, until garbage collection removes them. The history keeps them longer.
-Neither has an index by relation, so a scan reads all rows of the entity type, a page at a time.
+Neither has an index by relation, so a scan reads through the entity type, a page at a time.
 """
 
 from __future__ import annotations
@@ -17,6 +17,9 @@ ROWS_PER_READ = 500  # about a millisecond
 
 IN_RELATION = "entity_type = $3 AND relation = $4 AND subject_type = $5 AND subject_relation = $6"
 """SQL: selects one relation. In all statements $2 is the tenant, and $3 to $6 are the fields of a ``TypedRelation``."""
+
+HAS_TIMES = f"kind = {ItemKind.RELATIONSHIP:d} AND value IS NOT NULL"
+"""SQL: selects the history's entries of relationships with times."""
 
 
 class IndexScan(NamedTuple):
@@ -46,7 +49,7 @@ OF_HISTORY = IndexScan(
     index_name="history_by_entity",
     where=OF_SCHEDULE.where,
     key=("entity_id", "changed_at", "id"),
-    wanted=f"{IN_RELATION} AND kind = {ItemKind.RELATIONSHIP:d} AND value IS NOT NULL",
+    wanted=f"{IN_RELATION} AND {HAS_TIMES}",
 )
 
 Fetch = Callable[[str, Sequence[object]], Awaitable[Sequence[Any]]]

@@ -194,8 +194,8 @@ _INSERT_TUPLES = f"""
         _row_authors[1][place::integer + 1], _row_authors[2][place::integer + 1], _row_authors[3][place::integer + 1]
     FROM {_given("_tuples", *_KEY, "place")}
 """
-# Under shared locks, another transaction may have added a row since the snapshot. The snap token of this one would not
-# see that row, so it is not skipped, and violates the unique index.
+# Under shared locks, another transaction may have added a row since the snapshot, so that the snap token of this one
+# would not see it. An uncaught unique violation would put the row into the server's log.
 _ADD_TUPLES = f"""
     IF _are_new THEN
         BEGIN
@@ -206,9 +206,16 @@ _ADD_TUPLES = f"""
     END IF;
     IF NOT _are_new THEN
         {_INSERT_TUPLES}
-        WHERE {_live("tuples", _KEY, "_row_authors IS NULL OR pg_visible_in_snapshot(created, taken)")} IS NOT TRUE;
+        ON CONFLICT (tenant, {", ".join(_KEY)}, expired) DO NOTHING;
         GET DIAGNOSTICS added = ROW_COUNT;
         has_skipped = added < array_length(_tuples, 2);
+    END IF;
+    IF has_skipped AND _row_authors IS NOT NULL THEN
+        PERFORM FROM {_given("_tuples", *_KEY)}, LATERAL {_live("tuples", _KEY, "created")} AS live
+        WHERE created <> xid AND NOT pg_visible_in_snapshot(created, taken) LIMIT 1;
+        IF FOUND THEN
+            RAISE serialization_failure USING MESSAGE = 'another write has just added the same relationship';
+        END IF;
     END IF;
 """
 

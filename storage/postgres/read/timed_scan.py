@@ -7,11 +7,11 @@ from collections.abc import AsyncGenerator, Sequence
 import asyncpg
 
 from ringward.model.snapshot import Snapshot
-from ringward.storage.postgres.horizon import HORIZON, SNAPSHOT_COLUMN
+from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.snapshots import raised, snapshot_of
 from ringward.storage.reads import TimedPair, TypedRelation
-from ringward.storage.scans.timed_scan import IN_RELATION, OF_HISTORY, OF_SCHEDULE, timed_pages
+from ringward.storage.scans.timed_scan import HAS_TIMES, IN_RELATION, OF_HISTORY, OF_SCHEDULE, timed_pages
 
 _MAX_RECENT = 5_000  # transactions or rows; with more, the whole relation is scanned
 
@@ -32,12 +32,10 @@ SELECT snapshot AS horizon, id_offset, (SELECT count(*) FROM unseen) AS transact
 ) AS pairs FROM {HORIZON}
 """  # noqa: S608 - names are constants
 
-# Returns a row if the schedule may have lost rows: garbage was collected, and the database has had timed relationships.
-# The first of those has renamed the column ``snapshot`` (migration 5).
-_MAY_LACK_ROWS = f"""
-SELECT 1 AS found FROM {HORIZON}
-WHERE pg_snapshot_xmax(snapshot) > '1' AND ({SNAPSHOT_COLUMN}) <> 'snapshot' AND {{at}} IS NOT NULL
-"""  # noqa: S608 - names are constants
+# Returns a row if garbage was collected, so that the schedule may have lost rows.
+_MAY_LACK_ROWS = f"SELECT 1 AS found FROM {HORIZON} WHERE pg_snapshot_xmax(snapshot) > '1' AND {{at}} IS NOT NULL"  # noqa: S608
+# This is the condition of the index ``history_with_times``, so the scan passes no other entries.
+_OF_HISTORY = OF_HISTORY._replace(where=f"{OF_HISTORY.where} AND {HAS_TIMES}")
 
 
 class PostgresTimedScanner:
@@ -68,5 +66,5 @@ class PostgresTimedScanner:
             yield page
         # Asked last, since garbage may be collected during the scan above.
         if await self._reads.fetch(snapshot, _MAY_LACK_ROWS):
-            async for page in timed_pages(fetch, OF_HISTORY, source="ringward.{table}"):
+            async for page in timed_pages(fetch, _OF_HISTORY, source="ringward.{table}"):
                 yield page

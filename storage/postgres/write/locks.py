@@ -10,7 +10,7 @@ takes a shared lock on the tenant, and locks those stripes. Any other locks the 
 
 A writer that only adds relationships takes shared locks on its stripes, however many they are, as long as the server
 has room for them (``ringward.lock``). Two such writers don't depend on each other unless they add the same new row. The
-unique index then fails one of them, which tries again.
+one that comes second then fails, and tries again.
 """
 
 from __future__ import annotations

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 import asyncpg
 import pytest
 
 from ringward.storage.base import Changeset
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.changes import NetChange
 from ringward.storage.postgres.write.transaction_record import WriteCall, change_rows, record_transaction
+from tests.support.writes import write_to
 
 
 @pytest.fixture
@@ -17,6 +21,17 @@ async def connection(database: str) -> AsyncIterator[asyncpg.Connection]:
     opened = await asyncpg.connect(database)
     yield opened
     await opened.close()
+
+
+@asynccontextmanager
+async def opened(uri, **settings):
+    """A store that has written once, and so knows the server's clock."""
+    store = await PostgresStorage.open(PostgresSettings(uri, **settings))
+    try:
+        await write_to(store, "other", [])
+        yield store
+    finally:
+        await store.close()
 
 
 async def apply(connection: asyncpg.Connection, *changesets: Changeset) -> None:

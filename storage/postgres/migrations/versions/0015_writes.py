@@ -85,10 +85,13 @@ COLUMNS = (
         if_needed="NOT " + _has_trigger("transactions", "tgname = 'history' AND tgqual IS NOT NULL"),
     ),
 )
-# The rows of a transaction have the same key in the first index, which stores it only once.
+_HAS_TIMES = "kind = 1 AND value IS NOT NULL"
+# The rows of a transaction have the same key in the first index, which stores it only once. The last one finds the
+# relationships that had times, since the names of the horizon's columns no longer tell whether there are any.
 INDEXES = (
     ConcurrentIndex("tuples", "by_time", "(tenant, written_at) WHERE written_at IS NOT NULL"),
     ConcurrentIndex("transactions", "by_attempt", "(attempt) WHERE attempt IS NOT NULL", is_unique=True),
+    ConcurrentIndex("history", "with_times", f"(tenant, entity_type, entity_id, changed_at, id) WHERE {_HAS_TIMES}"),
 )
 FENCES = tuple(
     _alone(
@@ -104,18 +107,20 @@ FENCES = tuple(
         "transactions": ("lease_fence", "rename_fence"),
     }.items()
 )
-# 0.9.0 expects the fence of step 5 to be closed in a database with times.
 CLEAN_UP = (
     _alone(
         "transactions",
         f"""{_HISTORY_TRIGGER.format("")};
         ALTER TABLE ringward.transactions DROP attempt, DROP only_adds, DROP deleted_items""",
     ),
+    # 0.9.0 tells by the closed fence of step 5 that a database has had times.
     _alone(
         "horizon",
         "PERFORM ringward.force_fence()",
-        if_needed=f"({SNAPSHOT_COLUMN}) = 'snapshot' AND EXISTS (SELECT FROM ringward.schedule)",
+        if_needed=f"""({SNAPSHOT_COLUMN}) = 'snapshot'
+            AND (EXISTS (SELECT FROM ringward.schedule) OR EXISTS (SELECT FROM ringward.history WHERE {_HAS_TIMES}))""",
     ),
+    _alone("history", "DROP INDEX ringward.history_with_times"),
 )
 
 # No write may run a trigger while its function and the table are changed. Writers lock ``transactions`` first, and

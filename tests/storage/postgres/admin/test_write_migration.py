@@ -316,4 +316,4 @@ async def test_a_large_deletion_by_the_release_does_not_compare_each_row_with_al
         assert await sql.fetchval("SELECT count(*) FROM ringward.history WHERE kind = 1") == 5000
     copies = [plan for plan in plans if "Insert on history" in plan]
     assert copies
-    assert all("hashed SubPlan" in plan for plan in copies)
+    assert all("Hash" in plan or "Merge" in plan for plan in copies)

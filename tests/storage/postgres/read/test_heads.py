@@ -41,7 +41,7 @@ class SlowDatabase:
         await end
         newest = seen if self.newest is None else self.newest
         head = (self.timeline, f"{seen + 1}:{seen + 1}:  f", "1:1:", "0", "0", None, newest, None, _HEAD, 0)
-        schemas = ("1", "0 0 0 f", *[None] * 6, _SCHEMAS, 0)
+        schemas = ("1", "0 0 0", *[None] * 6, _SCHEMAS, 0)
         return [head, schemas, *((None, "0", *[None] * 6, _TENANT, place) for place in range(1, len(tenants) + 1))]
 
     def mark_read_only(self) -> None:

@@ -11,11 +11,9 @@ from ringward.model.errors import DeadlineExceeded
 from ringward.model.history import Author, HistoryFilter
 from ringward.model.periods import Period
 from ringward.storage.base import AtomicChange, Changeset
-from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.transaction_record import WRITE
 from ringward.storage.reads import AttributeFilter, PageRequest, TupleFilter
-from tests.storage.postgres.transactions import connection
+from tests.storage.postgres.transactions import connection, opened
 from tests.support.current_call import in_call
 from tests.support.eventually import eventually, wait_until
 from tests.support.loopback import connection as connect
@@ -29,17 +27,6 @@ __all__ = ["connection"]
 LATER = 4_000_000_000
 (ROW,) = tuples("doc:1#viewer@user:marked")
 REVOCATION = TupleFilter("doc", ["1"], "viewer", "user", ["marked"])
-
-
-@asynccontextmanager
-async def opened(uri, **settings):
-    """A store that has written once, and so knows the server's clock."""
-    store = await PostgresStorage.open(PostgresSettings(uri, **settings))
-    try:
-        await write_to(store, "other", [])
-        yield store
-    finally:
-        await store.close()
 
 
 @pytest.mark.parametrize(

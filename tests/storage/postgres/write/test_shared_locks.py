@@ -6,6 +6,7 @@ from contextlib import AsyncExitStack
 import asyncpg
 import pytest
 
+from ringward.model.history import Author
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.storage.postgres.write.changes import NetChange
@@ -13,8 +14,7 @@ from ringward.storage.postgres.write.locks import lock_statement, locks_on_strip
 from ringward.storage.postgres.write.transaction_record import WriteCall, record_transaction
 from ringward.storage.reads import TupleFilter
 from ringward.storage.stripes import STRIPES
-from tests.storage.postgres.transactions import connection
-from tests.storage.postgres.write.test_lone_calls import opened
+from tests.storage.postgres.transactions import connection, opened
 from tests.support.eventually import eventually
 from tests.support.postgres import migrate, postgres_server
 from tests.support.seeds import seeded
@@ -26,7 +26,7 @@ from tests.support.writes import delete_from, write_to
 __all__ = ["connection"]
 
 _ALL_STRIPES = lock_statement(locks_on_stripes("t1", set(range(STRIPES)), is_shared=True))
-_WAITING = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'"
+_WAITING = "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
 
 
 async def add_without_commit(connection, rows):
@@ -62,7 +62,22 @@ async def test_only_the_first_of_several_additions_with_a_late_duplicate_inserts
         for doc in "234":
             written = await write_to(store, "t1", [Changeset([*viewers(99, doc), *viewers(1)])])
         assert len(await tuples_at(store, written)) == 1 + 3 * 99
-    assert await connection.fetchval("SELECT max(id) FROM ringward.tuples") == 1 + 3 * 99 + 100
+    assert await connection.fetchval("SELECT max(id) FROM ringward.tuples") == 1 + 100 + 3 * 100 - 1
+
+
+@pytest.mark.parametrize("are_new", [False, True])
+async def test_the_error_of_an_overtaken_addition_names_no_row_for_the_server_to_log(database, connection, are_new):
+    call = WriteCall("t1", NetChange(tuples=dict.fromkeys(viewers(1, "secret"), "0")), row_authors=[Author()])
+    async with AsyncExitStack() as stack:
+        other = await asyncpg.connect(database)
+        stack.push_async_callback(other.close)
+        async with connection.transaction():
+            await add_without_commit(connection, viewers(1, "secret"))
+            overtaken = asyncio.create_task(record_transaction(other, call._replace(are_new=are_new)))
+            await eventually(lambda: connection.fetchval(_WAITING))
+        with pytest.raises(asyncpg.SerializationError) as caught:
+            await overtaken
+    assert "secret" not in str(caught.value.as_dict())
 
 
 @pytest.mark.slow
