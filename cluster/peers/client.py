@@ -13,7 +13,7 @@ from grpc import StatusCode
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.handover import Holdings
 from ringward.cluster.member import Member
-from ringward.cluster.peers.handshake import Handshake, HandshakeResult
+from ringward.cluster.peers.handshake import Handshake, HandshakeResult, has_handshake
 from ringward.cluster.peers.node_info import (
     CARD,
     FORWARD,
@@ -111,7 +111,10 @@ class PeerClient:
         try:
             async with self._client.call(address, method, self._handshake.request_metadata(nonce), message) as call:
                 async with self._timeout(address):
-                    peer = self._checked(address, await call.opened(), nonce)
+                    received = await call.opened()
+                    if not has_handshake(received):
+                        await call.next()  # grpcio may pass on the headers of a proxy's error page before its status
+                    peer = self._checked(address, received, nonce)
                 yield call, peer
         except StatusError as error:
             raise _failure(address, error) from error

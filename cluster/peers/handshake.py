@@ -210,6 +210,11 @@ def _with_address(nonce: str, callee: str) -> str:
     return f"{nonce}|{callee}"
 
 
+def has_handshake(received: Mapping[str, str]) -> bool:
+    """Return whether metadata claims to come from a node."""
+    return _PROTOCOLS in received
+
+
 def _read_protocols(text: str) -> Protocols | None:
     found = re.fullmatch(r"([0-9]{1,9})-([0-9]{1,9})", text, re.ASCII)
     return Protocols(int(found[1]), int(found[2])) if found else None

@@ -226,13 +226,15 @@ async def commit(
         log.warning("the database does not acknowledge a commit; is a synchronous standby missing?", after_s=patience_s)
         raise outcome_unknown("the database did not acknowledge the commit in time")
     connection.commit = None
-    error = sent.exception()
-    # Only an error that the server sent over a working connection proves a rollback.
-    if isinstance(error, asyncpg.PostgresError) and not is_lost_connection(error):
-        raise error
-    if error is not None:
+    try:
+        rows, warning = sent.result()
+    except Exception as error:
+        # Only an error that the server sent over a working connection proves a rollback.
+        if isinstance(error, asyncpg.PostgresError) and not is_lost_connection(error):
+            raise
         raise outcome_unknown(CONNECTION_LOST) from error
-    rows, warning = sent.result()
+    finally:
+        del sent  # its error refers to this frame, which would make a reference cycle
     if warning:
         log.warning("the database committed with a warning", warning=warning)
         raise outcome_unknown("the database committed the write without its standby")

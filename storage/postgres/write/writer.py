@@ -136,16 +136,17 @@ class PostgresWriter:
         if sent_at == -inf:
             raise CallRefused
         try:
-            record = await self.permits.run_alone(partial(self._send, locks=locks, attempt=attempt, prepare=prepare))
+            answer = await self.permits.run_alone(partial(self._send, locks=locks, attempt=attempt, prepare=prepare))
         except OutcomeUnknown as unknown:
             # Only a lost connection leaves a cause. After a timeout or a warning, the outcome stays unknown.
             if unknown.__cause__ is None:
                 raise
-            if (found := await self._settle(attempt, sent_at)) is None:
-                raise CallRefused from unknown
-            record = found
-        if isinstance(record, Exception):
-            raise record
+            record = await self._settle(attempt, sent_at)
+        else:
+            # A refusal is raised only here, since the pool would answer it with a needless ROLLBACK.
+            record = answer and WriteCall.record_in(*answer, attempt)
+        if record is None:
+            raise CallRefused
         self._announce(record.tenant, record.has_listeners)
         return record
 
@@ -193,10 +194,10 @@ class PostgresWriter:
 
     async def _send(
         self, connection: PooledConnection, *, locks: Locks, attempt: str, prepare: Callable[[float], LoneCall]
-    ) -> TransactionRecord | Exception:
-        """Run a lone call, and return its record, or its refusal: raising that would cost the pool a ROLLBACK."""
-        if connection.begin:  # its statements need a transaction with our settings
-            return CallRefused()
+    ) -> tuple[WriteCall, asyncpg.Record] | None:
+        """Run a lone call, and return it with its result; None if the connection's statements need a transaction."""
+        if connection.begin:
+            return None
         # Read before the call's own clocks, so that its limits are never late.
         now = self._clock.now()
         call, begin_within_s, commit_within_s = prepare(now)
@@ -207,13 +208,11 @@ class PostgresWriter:
         except asyncpg.PostgresError as error:
             if table_with_taken_id(error):  # a retry would take the next id, and hide that the sequence is behind
                 raise
-            return CallRefused(needs_exclusive_locks=isinstance(error, (*_CONFLICTS, asyncpg.LockNotAvailableError)))
+            has_met_another = isinstance(error, (*_CONFLICTS, asyncpg.LockNotAvailableError))
+            raise CallRefused(needs_exclusive_locks=has_met_another) from error
         if result["at"]:
             self._clock.note(result["at"].timestamp())
-        try:
-            return call.record_in(result, attempt)
-        except (AuthzError, CallRefused) as refusal:
-            return refusal
+        return call, result
 
     async def _settle(self, attempt: str, sent_at: float) -> TransactionRecord | None:
         """Return as ``settle`` does, after a connection was lost during the commit.
