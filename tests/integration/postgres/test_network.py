@@ -63,8 +63,10 @@ async def test_calls_end_on_time_during_packet_loss_and_service_resumes(
         await ensure_kept(client, account)
 
 
-async def test_locks_and_connections_of_a_vanished_node_are_released(host: OtherHost, server: PostgresServer) -> None:
+async def test_locks_and_connections_of_a_vanished_node_are_released(host, server, monkeypatch):
     """The server hears nothing of it, not even a farewell, until the test is over."""
+    # Only an open transaction keeps its locks when the node is gone.
+    monkeypatch.setattr("ringward.storage.postgres.write.groups._GroupTransaction.fits_one_call", False)
     by_other_way = server.uri().replace(*host.there)
     watching = await asyncpg.connect(by_other_way)
     async with serving(PostgresSettings(server.uri(), health_check_period_s=1.0)) as vanishing:
