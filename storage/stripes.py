@@ -13,6 +13,7 @@ from zlib import crc32
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import AtomicChange
 from ringward.storage.reads import AttributeFilter
+from ringward.storage.schedule import has_periods
 
 STRIPES = 1000
 
@@ -27,10 +28,9 @@ def _stripes_of_keys(keys: Iterable[Sequence[str]]) -> Iterator[int]:
 
 def only_adds(change: AtomicChange) -> bool:
     """Return whether a change does nothing but write relationships without times."""
-    return not (change.preconditions or change.deletes) and not any(
-        each.attributes_written or each.tuples_deleted or each.attributes_deleted or each.periods or each.additions
-        for each in change.writes
-    )
+    if change.preconditions or change.deletes or has_periods(change.writes):
+        return False
+    return not any(each.attributes_written or each.tuples_deleted or each.attributes_deleted for each in change.writes)
 
 
 def stripes_of(change: AtomicChange) -> Set[int] | None:

@@ -208,7 +208,7 @@ class WriteGroup:
     @cached_property
     def tuples_written(self) -> Set[RelationTuple]:
         """The tuples that any of its writes writes."""
-        return {row for write in self.writes for changes in write.change.writes for row in changes.tuples_written}
+        return {row for write in self.writes for row in write.change.tuples_written}
 
     def begin(self) -> Sequence[QueuedWrite]:
         """Begin an attempt, and return the writes that are still wanted and not refused.

@@ -259,8 +259,8 @@ class _GroupTransaction:
         # Times need the transaction's clock, and filters must not match the rows that it adds.
         if self._is_unbounded or self._is_long or any(has_periods(each.changesets) for each in rows):
             record = await record_transaction(connection, call)
-            deletions = deletions_of(self._deletes[writes[0]].filters, writes[0].change.tuples_written)
             if self._is_unbounded:
+                deletions = deletions_of(self._deletes[writes[0]].filters, writes[0].change.tuples_written)
                 self.deleted_by_filters = await delete_matches(connection, record, deletions)
             record = await _change(connection, record, rows)
             if writes[0].may_take_long(self.deleted_by_filters):

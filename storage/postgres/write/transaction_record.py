@@ -122,8 +122,11 @@ class WriteCall(NamedTuple):
             commit_by: The server's Unix time before which it must have reached its commit.
         """
         rows = self.rows
-        # An author's text is stored as well as it can be, since it must not fail the write.
-        row_authors = array_literal(zip(*map(stored_author, self.row_authors), strict=True))
+        row_authors = None
+        if self.row_authors:
+            # An author's text is stored as well as it can be, since it must not fail the write.
+            columns = zip(*map(stored_author, self.row_authors), strict=True)
+            row_authors = array_literal(columns).encode(errors="replace").decode()
         return (
             self.tenant,
             *(locks or (None, None)),
@@ -132,7 +135,7 @@ class WriteCall(NamedTuple):
             self.schema and self.schema.version,
             None if self.renames is None else self.renames.last_text,
             self.authors,
-            row_authors.encode(errors="replace").decode() if self.row_authors else None,
+            row_authors,
             self.are_new,
             *rows.arguments(),
         )
