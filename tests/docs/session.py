@@ -57,9 +57,9 @@ class Session(ExitStack):
         elif step.script.startswith("ringward serve"):
             self._serve(step.script)
         elif step.script.startswith("uvicorn "):
-            process = self.enter_context(self._start(f"exec {self._with_free_ports(step.script)}"))
-            self.callback(_kill, process)
-            read_until(process, "Uvicorn running")
+            read_until(self._leave_running(step.script), "Uvicorn running")
+        elif step.script.startswith("ringward sync run ") and "--once" not in step.script:
+            self._leave_running(step.script)
         else:
             self._run(step)
 
@@ -87,6 +87,12 @@ class Session(ExitStack):
         process = node.enter_context(self._start(f"exec {self._with_free_ports(script)}"))
         node.callback(_kill, process)
         read_until(process, "  gRPC  ")
+
+    def _leave_running(self, script: str) -> subprocess.Popen[str]:
+        """Start a program that is killed at the end of the session."""
+        process = self.enter_context(self._start(f"exec {self._with_free_ports(script)}"))
+        self.callback(_kill, process)
+        return process
 
     def _start(self, script: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
