@@ -7,8 +7,10 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from importlib import import_module
 from itertools import groupby
+from math import inf, isinf
 from typing import Any, NamedTuple
 
 import grpc
@@ -17,19 +19,16 @@ from . import encoding
 from .contract import message
 from .errors import CallFailed, TooLarge
 from .operations import Scope, new_call, read_policy, write_policy
+from .periods import RowPeriod
 from .read_lease import wait_for_read_lease
 from .steps import Steps, retried, turn_page
-from .values import Attribute, Everyone, Relationship, SubjectSet
+from .values import Attribute, Everyone, Relationship, Subject, SubjectSet
 
 Row = tuple[str, str, str, str, str, str, str]
 """Entity type and id; relation or attribute; subject type, id and relation, all empty for an attribute; and the value.
 
-The value of an attribute is JSON. That of a relationship is empty, ``PENDING`` before its start, or else ``TIMED``
-if it has an end.
+The value of an attribute is JSON. That of a relationship is the text of its ``RowPeriod``.
 """
-
-PENDING = "pending"
-TIMED = "timed"
 
 _PAGE_SIZE = 10_000
 _CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; halved if a node takes fewer
@@ -73,7 +72,12 @@ class Difference(NamedTuple):
     @property
     def has_times(self) -> bool:
         """Whether Ringward has the relationship with a start or an end."""
-        return self.stored in (PENDING, TIMED)
+        return bool(self.subject_type and self.stored)
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether Ringward has the relationship with a start that has not been reached."""
+        return self.has_times and RowPeriod.parse(self.stored or "").is_pending
 
     @property
     def is_removal(self) -> bool:
@@ -266,9 +270,10 @@ class StoredRows:
         for page in self._pages(call, cursor):
             for each in page.relationships:
                 row = each.tuple
-                value = TIMED if each.HasField("ends_at") else ""
-                if each.pending:
-                    value = PENDING
+                value = ""
+                if each.pending or each.HasField("ends_at"):
+                    end = each.ends_at.seconds if each.HasField("ends_at") else inf
+                    value = RowPeriod(each.starts_at.seconds if each.pending else -inf, end).text
                 entity = row.entity
                 subject = row.subject
                 yield entity.type, entity.id, row.relation, subject.type, subject.id, subject.relation, value
@@ -287,6 +292,7 @@ class StoredRows:
         reason: str,
         not_after: Callable[[], float],
         on_write: Callable[[str], object] = lambda _: None,
+        splits_entities: bool = True,
     ) -> Iterator[tuple[Difference, str]]:
         """Write the wanted rows, and yield those that the node refuses, each with the reason.
 
@@ -295,20 +301,25 @@ class StoredRows:
         Args:
             not_after: Called before each request. Returns the Unix time after which the node must not apply it.
             on_write: Called with the snap token of each applied request.
+            splits_entities: If False, yield all rows of an entity that cannot change in one transaction.
         """
-        pending = [*_parts(found, _CHANGES_PER_CALL)][::-1]
+        pending = [*_parts(found, _CHANGES_PER_CALL, splits_entities)][::-1]
         while pending:
             part = pending.pop()
+            if len(part) > _CHANGES_PER_CALL:
+                yield from ((each, "too many changes for one transaction") for each in part)
+                continue
             try:
                 on_write(self._send(part, reason, not_after))
             except (CallFailed, TypeError, ValueError) as error:
                 if not _is_refusal(error):
                     raise
                 # One bad row fails the whole request. Bisect to find it, so that the others are still written.
-                if len(part) == 1:
-                    yield part[0], str(error)
+                halves = [*_parts(part, max(len(part) // 2, 1), splits_entities)]
+                if len(halves) > 1:
+                    pending += halves[::-1]
                 else:
-                    pending += [*_parts(part, len(part) // 2)][::-1]
+                    yield from [(each, str(error)) for each in part]
 
     def _send(self, part: Sequence[Difference], reason: str, not_after: Callable[[], float]) -> str:
         deletes = _filters([each for each in part if each.wanted is None])
@@ -354,13 +365,15 @@ class StoredRows:
                 return
 
 
-def _parts(found: Sequence[Difference], size: int) -> Iterator[Sequence[Difference]]:
-    """Yield parts of at most ``size`` differences, splitting an entity only if it has more than that."""
+def _parts(found: Sequence[Difference], size: int, splits_entities: bool) -> Iterator[Sequence[Difference]]:
+    """Yield parts of at most ``size`` differences. An entity that has more is split, or else is one larger part."""
     start = 0
     while start < len(found):
         end = start + size
         if end < len(found):
             end = next((at for at in range(end, start, -1) if found[at][:2] != found[at - 1][:2]), end)
+        while not splits_entities and end < len(found) and found[end][:2] == found[end - 1][:2]:
+            end += 1
         yield found[start:end]
         start = end
 
@@ -374,11 +387,15 @@ def _fact(row: Difference, value: str, writes_wildcards: bool) -> Any:
         if isinstance(parsed, dict):
             raise TypeError("an attribute cannot hold a JSON object")
         return Attribute(row.entity, row.name, parsed)
-    if writes_wildcards and row.subject_id == "*" and not row.subject_relation:
-        return Relationship(row.entity, row.name, Everyone(row.subject_type))
-    return Relationship(
-        row.entity, row.name, SubjectSet(row.subject, row.subject_relation) if row.subject_relation else row.subject
-    )
+    subject: Subject = row.subject
+    if row.subject_relation:
+        subject = SubjectSet(row.subject, row.subject_relation)
+    elif writes_wildcards and row.subject_id == "*":
+        subject = Everyone(row.subject_type)
+    if not value:
+        return Relationship(row.entity, row.name, subject)
+    start, end = (None if isinf(each) else datetime.fromtimestamp(each, UTC) for each in RowPeriod.parse(value))
+    return Relationship(row.entity, row.name, subject, starts_at=start, ends_at=end)
 
 
 def _filters(rows: Collection[Difference]) -> list[encoding.Fields]:

@@ -99,6 +99,7 @@ class DjangoTransaction:
     """Implements ``Transaction`` on the current transaction of the thread's connection."""
 
     schema = ""
+    tenant = ""
 
     def __init__(self, using: str) -> None:
         self.using = using

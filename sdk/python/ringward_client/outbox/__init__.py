@@ -1,4 +1,4 @@
-"""Keeps Ringward equal to an application's rows, for any ORM (docs/adr/0022).
+"""Keeps Ringward equal to an application's rows, for an ORM or for ``ringward sync`` (docs/adr/0022).
 
 The application's transaction inserts a *mark* for each entity that it changes, so a rollback leaves no grant and an
 outage stops no commit. A *delivery* then reads the entity's rows on both sides and writes the difference. It holds a
@@ -10,7 +10,8 @@ those that Ringward has. A *watch* is a group of columns that a trigger observes
     storage      tables.py (marks, and the interface that an ORM implements), leases.py,
                  journal.py (recent deliveries, which a failover may lose)
     marking      watches.py (which columns), triggers/
-    delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet)
+    delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet),
+                 wanted.py (one value for each row), withholding.py (no new grants while a ban may be missing)
     when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py
     comparing    reconciliation.py (everything, and repairs), drift.py (in the background, and only reports),
                  missing_rows.py (deletions that no trigger has recorded),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import NamedTuple
 
@@ -16,16 +17,19 @@ from ..declarations import InvalidDeclaration, ensure_admitted
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
 from .journal import JournalEntry
-from .leases import leased
+from .leases import Heartbeat, leased
 from .selections import BAD_VALUE, Selection, selections_of, without_rows
 from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
 from .triggers.installation import audit
 from .twins import without_twins
+from .wanted import merged
+from .withholding import Unwritten, write_or_withhold
 
 log = logging.getLogger("ringward_client")
 
 _RETRY_REFUSED_S = 60.0
 _PAUSE_S = 0.01
+_WITHHELD = "the entity may lack a ban, so its new grants are withheld"
 
 
 class BatchResult(NamedTuple):
@@ -35,7 +39,7 @@ class BatchResult(NamedTuple):
         busy: The entities that another delivery has leased.
         marked: The entities that had marks.
         refused: The reason for each entity that was refused.
-        unwritten: With ``only``, the reason for each row that was refused.
+        unwritten: With ``only``, the reason for each row that was refused or withheld.
     """
 
     busy: Collection[str]
@@ -49,15 +53,21 @@ class BatchResult(NamedTuple):
         return [each for each in self.differences if each.entity not in self.marked and each.subject not in self.marked]
 
 
+@dataclass
 class Delivery:
     """Delivers the outbox of one database to one tenant.
 
     Its methods raise CallFailed.
+
+    Attributes:
+        withholds_grants: Whether an entity that may lack a ban gets no new grants; see withholding.py.
     """
 
-    def __init__(self, database: Database, stored: StoredRows) -> None:
-        self.database = database
-        self.stored = stored
+    database: Database
+    stored: StoredRows
+    _: KW_ONLY
+    heartbeat: Heartbeat | None = None
+    withholds_grants: bool = True
 
     def verify(self) -> None:
         """Raise InvalidDeclaration unless the tenant's schema admits the declarations."""
@@ -70,8 +80,14 @@ class Delivery:
             status.unrecorded = audit(self.database, transaction).unrecorded
         return status
 
-    def without_twins(self, rows: Iterable[Row]) -> Iterator[Row]:
-        """Yield the stored rows, except for the twins that a rename keeps of declared ones."""
+    def managed(self, rows: Iterable[Row], *, are_deleted: bool = False) -> Iterator[Row]:  # noqa: ARG002 - for subclasses
+        """Yield those of the stored rows that are removed unless the tables produce them.
+
+        Those are all, except for the twins that a rename keeps of declared ones.
+
+        Args:
+            are_deleted: Whether the entity or the subject of each row was deleted.
+        """
         return without_twins(rows, self.database.declarations, self.stored)
 
     def deliver_waiting(
@@ -114,37 +130,42 @@ class Delivery:
             is_dry: Only compare; write nothing, and keep the marks.
             only: Make only the changes that pass this test, and keep the marks.
         """
-        with leased(self.database, entities, timeout_s=self.stored.timeout_s) as lease:
+        with leased(self.database, entities, timeout_s=self.stored.timeout_s, heartbeat=self.heartbeat) as lease:
             result = BatchResult({*entities} - lease.entities)
             if not lease.entities:
                 return result
             with self.database.transaction(is_snapshot=True) as transaction:
                 marks = tables.marks_of(transaction, lease.entities)
                 unmarked = [Mark(each, None) for each in lease.entities if compares_all]
-                selections, wanted, refused = self._read(transaction, [*marks.values(), *unmarked])
-                hidden = _hidden_rows(transaction, selections, wanted)
+                selections, rows, refused = self._read(transaction, [*marks.values(), *unmarked])
+                hidden = _hidden_rows(transaction, selections, rows)
                 readable = [mark for mark in (*marks.values(), *unmarked) if mark.entity not in refused]
                 gone = self._deleted(transaction, readable)
-            marked = {mark.entity for mark in marks.values()}
+            wanted = merged(rows)
             # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
-            stored = [row for each in selections for row in each.without(gone).stored(self.stored)]
-            removed = self._rows_of_deleted(gone)
-            decided = (row for row in stored if row not in hidden)
-            found = differences(wanted, self.without_twins([*decided, *removed]))
-            found = [*filter(only, found)] if only else found
-            result = result._replace(marked=marked, differences=found)
+            stored = [row for each in selections for row in each.without(gone).stored(self.stored) if row not in hidden]
+            removed = self.managed(self._rows_of_deleted(gone), are_deleted=True)
+            # An attribute whose value is unknown stays as it is.
+            unknown = {row[:6] for row in wanted.faults if not row[3]}
+            found = differences(wanted.rows, [*self.managed(stored), *removed])
+            found = [each for each in found if each[:6] not in unknown and (only is None or only(each))]
+            faults = {f"{row[0]}:{row[1]}": row[6] for row in wanted.faults}
+            result = result._replace(marked={mark.entity for mark in marks.values()}, differences=found)
             if is_dry:
-                return result
+                return result._replace(refused=faults)
             reason = "reconciliation" if compares_all else "outbox"
             tokens = list[str]()
             repair = partial(self.stored.repair, reason=reason, not_after=lease.begin_request, on_write=tokens.append)
-            refusals = [*repair(result.differences)]
+            if self.withholds_grants:
+                left = write_or_withhold(found, wanted.faults, stored=self.stored, repair=repair)
+            else:
+                left = Unwritten(dict(repair(found)))
             # Every request has been answered, so none can be applied late, and the lease may end at once.
             lease.in_flight_until = 0.0
             entry = JournalEntry(tokens, {each: each in gone for each in lease.entities}) if tokens else None
             if only:
                 lease.finish((), (), entry)
-                unwritten = dict(refusals)
+                unwritten = dict.fromkeys(left.withheld, _WITHHELD) | left.refused
                 return result._replace(
                     differences=[each for each in found if each not in unwritten], unwritten=unwritten
                 )
@@ -153,10 +174,22 @@ class Delivery:
                 self.stored.wait_for_read_lease()
             # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
             kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
-            refused |= {_owner(each, lease.entities): f"{each}: {error}" for each, error in refusals}
+            refused |= _reasons(left, faults, lease.entities)
             refused |= {f"{row[0]}:{row[1]}": reason for row, reason in hidden.items()}
-            lease.finish(marks, marks_of_refused(refused, kept), entry)
-            return result._replace(refused=refused)
+            remaining = self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *wanted.faults])
+            later = (Mark(entity, None, due_at=due_at) for entity, due_at in wanted.due.items())
+            lease.finish(marks, [*remaining, *later], entry)
+            withheld = {*left.withheld}
+            return result._replace(refused=refused, differences=[each for each in found if each not in withheld])
+
+    def _marks_of_refused(
+        self,
+        refused: Mapping[str, str],
+        marks: Collection[Mark],
+        rows: Collection[Row | Difference],  # noqa: ARG002 - for subclasses
+    ) -> Iterable[Mark]:
+        """Return the marks that replace those of refused entities, given the rows that were not delivered."""
+        return marks_of_refused(refused, marks)
 
     def _read(
         self, transaction: Transaction, marks: Collection[Mark]
@@ -226,6 +259,14 @@ def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], want
     for row in wanted if found else ():
         found.pop(row, None)
     return found
+
+
+def _reasons(left: Unwritten, faults: Mapping[str, str], leased: Collection[str]) -> dict[str, str]:
+    """Return why each entity is not delivered whole."""
+    reasons = {_owner(each, leased): f"{each}: {error}" for each, error in left.refused.items()} | {**faults}
+    for entity in {_owner(each, leased) for each in left.withheld}:
+        reasons[entity] = f"{reasons[entity]}; {_WITHHELD}" if entity in reasons else _WITHHELD
+    return reasons
 
 
 def _owner(row: Difference, leased: Collection[str]) -> str:

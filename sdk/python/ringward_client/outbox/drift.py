@@ -190,7 +190,7 @@ def _unmarked_differences(
     # Keep only this page's rows, and of those only the ones whose entity and subject have no undelivered change.
     keys = {row[:6] for row in rows if marked.isdisjoint((f"{row[0]}:{row[1]}", f"{row[3]}:{row[4]}"))}
     stored = (row for each in selections for row in each.stored(delivery.stored))
-    found = [each for each in differences(wanted, delivery.without_twins(stored)) if each[:6] in keys]
+    found = [each for each in differences(wanted, delivery.managed(stored)) if each[:6] in keys]
     if found and is_unresolved:
         raise _Unresolved
     return found

@@ -24,7 +24,7 @@ import grpc
 
 from ..errors import CallFailed, is_lost_token
 from ..rows import StoredRows
-from .tables import Database, Mark, Transaction, add_marks, places
+from .tables import Database, Mark, Transaction, add_marks, places, qualified
 
 log = logging.getLogger("ringward_client")
 
@@ -49,7 +49,8 @@ class JournalEntry(NamedTuple):
 def add_entry(transaction: Transaction, entry: JournalEntry) -> None:
     """Record a delivery, in the transaction that removes its marks."""
     statement = "INSERT INTO ringward_leases (entity, holder, ends_at) VALUES (?, ?, 0)"
-    transaction.execute(statement, [f"{_ENTRY}{time.time_ns()}:{uuid4().hex}", json.dumps(entry)])
+    entities = {qualified(each, transaction.tenant): is_deleted for each, is_deleted in entry.entities.items()}
+    transaction.execute(statement, [f"{_ENTRY}{time.time_ns()}:{uuid4().hex}", json.dumps([entry[0], entities])])
 
 
 def verify_next_entries(database: Database, stored: StoredRows) -> bool:

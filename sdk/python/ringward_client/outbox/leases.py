@@ -6,10 +6,15 @@ state never follows a newer one:
 - Each request tells the node a time after which it must not be applied. After a lost reply the lease lasts until then.
 - A request is sent only while the lease has most of its time left. The lease of a killed process expires.
 - A node may be paused within its commit. So after a lost reply the entities are delivered once more, ``LEASE_S`` later.
+
+With a ``Heartbeat``, leases last only ``SHORT_LEASE_S``, and a thread renews them while the process lives. A delivery
+that takes over an expired one cannot know what its holder had sent, so it too has the entity delivered once more.
 """
 
 from __future__ import annotations
 
+import logging
+import threading
 import time
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
@@ -19,27 +24,52 @@ import grpc
 
 from ..errors import Unavailable
 from .journal import JournalEntry, add_entry
-from .tables import Database, Mark, Transaction, add_marks, places, remove_marks
+from .tables import Database, Mark, Transaction, add_marks, places, qualified, remove_marks, unqualified
+
+log = logging.getLogger("ringward_client")
 
 LEASE_S = 60.0
 """Longer than a node takes to finish or abandon a write that it has begun."""
 
+SHORT_LEASE_S = 4.0
+
 _CLOCK_SKEW_S = 1.0
 
 
+class Heartbeat:
+    """Renews the leases of a process. Their ``Database`` must work on any thread."""
+
+    def __init__(self) -> None:
+        self.leases: set[Lease] = set()
+
+    def run(self, stop: threading.Event) -> None:
+        """Renew the leases until the event is set."""
+        while not stop.wait(SHORT_LEASE_S / 8):
+            for lease in self.leases.copy():
+                try:
+                    lease.renew()
+                except Exception as error:  # the delivery fails by itself before its next request
+                    log.debug("a lease is not renewed: %s", error)
+
+
 @contextmanager
-def leased(database: Database, entities: Collection[str], *, timeout_s: float) -> Iterator[Lease]:
+def leased(
+    database: Database, entities: Collection[str], *, timeout_s: float, heartbeat: Heartbeat | None = None
+) -> Iterator[Lease]:
     """Lease those of the entities that are free, for the duration of the block.
 
     Args:
         timeout_s: The timeout of one request.
     """
-    lease = Lease(database, timeout_s)
+    lease = Lease(database, timeout_s, SHORT_LEASE_S if heartbeat else LEASE_S)
+    renewed = heartbeat.leases if heartbeat else set()
     try:
         # Inside the try, since its commit may succeed although the call is cancelled.
         lease.take(entities)
+        renewed.add(lease)
         yield lease
     finally:
+        renewed.discard(lease)
         lease.finish((), ())
 
 
@@ -51,10 +81,11 @@ class Lease:
         in_flight_until: The time at which an unanswered request expires; 0 if there is none.
     """
 
-    def __init__(self, database: Database, timeout_s: float) -> None:
+    def __init__(self, database: Database, timeout_s: float, duration_s: float) -> None:
         self.entities: set[str] = set()
         self.in_flight_until = 0.0
         self._database = database
+        self._duration_s = duration_s
         self._holder = uuid4().hex
         self._timeout_s = min(timeout_s, LEASE_S / 4)
         self._renewed_at = time.time()
@@ -62,22 +93,32 @@ class Lease:
     def take(self, entities: Collection[str]) -> None:
         """Lease those of the entities that are free."""
         with self._database.transaction() as transaction:
-            self.entities = _take_leases(transaction, entities, self._holder, self._renewed_at + LEASE_S)
+            taken = _take_leases(transaction, entities, self._holder, self._renewed_at + self._duration_s)
+            self.entities = {*taken}
+            if self._duration_s == SHORT_LEASE_S:
+                add_marks(transaction, _repeats(each for each, has_expired in taken.items() if has_expired))
 
-    def begin_request(self) -> float:
-        """Renew the lease if needed, and return the time after which the next request must not be applied.
+    def renew(self) -> None:
+        """Extend the lease, unless it has most of its time left.
 
         Raises:
             Unavailable: The lease has run out, and another delivery has taken it.
         """
         now = time.time()
-        if now > self._renewed_at + LEASE_S / 12:
+        entities = self.entities  # another thread may finish the lease
+        if entities and now > self._renewed_at + self._duration_s / 12:
             with self._database.transaction() as transaction:
-                kept = _change_leases(transaction, self.entities, self._holder, now + LEASE_S)
-            if kept < len(self.entities):
+                kept = _change_leases(transaction, entities, self._holder, now + self._duration_s)
+            if kept < len(entities):
                 raise Unavailable("the delivery took so long that another has taken over", grpc.StatusCode.ABORTED)
             self._renewed_at = now
-        self.in_flight_until = now + self._timeout_s + _CLOCK_SKEW_S
+
+    def begin_request(self) -> float:
+        """Renew the lease as ``renew`` does, and return the time after which the next request must not be applied."""
+        now = time.time()
+        self.renew()
+        latest = self._renewed_at + self._duration_s - _CLOCK_SKEW_S
+        self.in_flight_until = min(now + self._timeout_s + _CLOCK_SKEW_S, latest)
         return self.in_flight_until
 
     def finish(self, delivered: Iterable[int], marks: Iterable[Mark], entry: JournalEntry | None = None) -> None:
@@ -92,7 +133,7 @@ class Lease:
             ends_at = self.in_flight_until + _CLOCK_SKEW_S if self.in_flight_until else None
             _change_leases(transaction, self.entities, self._holder, ends_at)
             if ends_at:
-                marks = [Mark(entity, None, due_at=time.time() + LEASE_S) for entity in self.entities]
+                marks = _repeats(self.entities)
             remove_marks(transaction, delivered)
             add_marks(transaction, marks)
             if entry:
@@ -100,18 +141,24 @@ class Lease:
         self.entities = set()
 
 
-def _take_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float) -> set[str]:
-    """Lease those of the entities that are free, and return them.
+def _repeats(entities: Iterable[str]) -> list[Mark]:
+    """Return the marks that have entities delivered again, once no earlier request can be applied any more."""
+    return [Mark(entity, None, due_at=time.time() + LEASE_S) for entity in entities]
+
+
+def _take_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float) -> dict[str, bool]:
+    """Lease those of the entities that are free, and return for each whether PostgreSQL had an expired lease of it.
 
     The rows are inserted in sorted order, so that two callers cannot deadlock.
     """
+    names = sorted(qualified(each, transaction.tenant) for each in entities)
     rows = transaction.execute(
         f"INSERT INTO ringward_leases (entity, holder, ends_at) VALUES {', '.join(['(?, ?, ?)'] * len(entities))}"  # noqa: S608
         " ON CONFLICT (entity) DO UPDATE SET holder = excluded.holder, ends_at = excluded.ends_at"
-        " WHERE ringward_leases.ends_at <= ? RETURNING entity",
-        [*(value for entity in sorted(entities) for value in (entity, holder, ends_at)), time.time()],
+        f" WHERE ringward_leases.ends_at <= ? RETURNING entity, {'0' if transaction.is_sqlite else 'xmax <> 0'}",
+        [*(value for name in names for value in (name, holder, ends_at)), time.time()],
     )
-    return {entity for (entity,) in rows}
+    return {unqualified(name, transaction.tenant): bool(has_expired) for name, has_expired in rows}
 
 
 def _change_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float | None) -> int:
@@ -121,5 +168,5 @@ def _change_leases(transaction: Transaction, entities: Collection[str], holder: 
     if not transaction.is_sqlite:
         # Lock in the same order as ``_take_leases``.
         held += ' ORDER BY entity COLLATE "C" FOR UPDATE'
-    values = [*(() if ends_at is None else (ends_at,)), holder, *entities]
+    values = [*(() if ends_at is None else (ends_at,)), holder, *(qualified(e, transaction.tenant) for e in entities)]
     return len(transaction.execute(f"{start} WHERE entity IN ({held}) RETURNING entity", values))

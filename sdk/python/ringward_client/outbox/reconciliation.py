@@ -14,9 +14,10 @@ from __future__ import annotations
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
+from typing import NamedTuple
 
 from ..declarations import Declaration, InvalidDeclaration
 from ..rows import Comparison, Difference, Row, comparison
@@ -118,6 +119,23 @@ class _Changes:
         )
 
 
+class RepairOptions(NamedTuple):
+    """What a repair may do.
+
+    Attributes:
+        allow_mass_deletion: Skip the test of ``Comparison.mass_deletion``.
+        allow_rejected_bans: Write grants and lift bans even if a refused row may be a ban.
+        holds_back_all: Whether such a row holds back the grants of all entities, and not only those of its own.
+        writes_bans_anyway: Write the missing bans before raising TooManyDeletions.
+    """
+
+    max_deletions: int = MAX_DELETIONS
+    allow_mass_deletion: bool = False
+    allow_rejected_bans: bool = False
+    holds_back_all: bool = True
+    writes_bans_anyway: bool = False
+
+
 def reconcile(  # noqa: PLR0913 - one argument for each option
     delivery: Delivery,
     *,
@@ -132,14 +150,11 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
 ) -> Reconciliation:
     """Compare all declared rows with Ringward, and with ``repair`` write the differences.
 
-    Raises InvalidDeclaration, TooManyDeletions and CallFailed.
+    Raises InvalidDeclaration, TooManyDeletions and CallFailed. ``RepairOptions`` explains the other arguments.
 
     Args:
-        allow_mass_deletion: Skip the test of ``Comparison.mass_deletion``.
-        allow_rejected_bans: Write grants and lift bans even if a refused row may be a ban.
         shard: Compare only the entities with a row in this database, since others deliver to the tenant too.
         only: Compare only this type.
-        writes_bans_anyway: Write the missing bans before raising TooManyDeletions.
     """
     delivery.verify()
     database = delivery.database
@@ -148,6 +163,33 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
     with database.transaction(is_snapshot=True) as transaction:
         unresolved = unresolved_marks(transaction)
     resolve(database, {*unresolved.values()})
+    options = RepairOptions(max_deletions, allow_mass_deletion, allow_rejected_bans, True, writes_bans_anyway)
+    for result in compare(delivery, declarations, report, repair=options if repair else None, shard=shard):
+        for each in result.differences:
+            on_difference(each)
+    # A complete repair has done the work of the marks for whole types, and makes earlier drift reports obsolete.
+    if repair and not (only or report.undelivered or report.held_back):
+        done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}
+        with database.transaction() as transaction:
+            remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
+            save_progress(transaction, Progress(compared_at=time.time()), due_at=time.time())
+    return report
+
+
+def compare(
+    delivery: Delivery,
+    declarations: Collection[Declaration],
+    report: Reconciliation,
+    *,
+    repair: RepairOptions | None,
+    shard: bool,
+) -> Iterator[BatchResult]:
+    """Compare, and perhaps repair, the rows of some types. Yield the result of each batch, and add it to the report.
+
+    Raises TooManyDeletions and CallFailed.
+    """
+    if repair and repair.allow_rejected_bans:
+        delivery = replace(delivery, withholds_grants=False)
 
     def wanted() -> Iterator[Row]:
         with delivery.database.transaction(is_snapshot=True) as transaction:
@@ -158,31 +200,21 @@ def reconcile(  # noqa: PLR0913 - one argument for each option
         _stored_in_shard(delivery, each, report) if shard else Selection(each).stored(delivery.stored)
         for each in declarations
     )
-    with comparison(wanted(), delivery.without_twins(chain.from_iterable(stored))) as candidates:
+    with comparison(wanted(), delivery.managed(chain.from_iterable(stored))) as candidates:
         changes = _changes(delivery, candidates, shard=shard)
-        if repair and (
-            reason := _too_many_deletions(changes, max_deletions=max_deletions, allow_mass_deletion=allow_mass_deletion)
-        ):
-            if writes_bans_anyway:
+        if repair and (reason := _too_many_deletions(changes, repair)):
+            if repair.writes_bans_anyway:
                 bans, _ = delivery.stored.bans()
                 deque(changes.write(bans), maxlen=0)
             raise TooManyDeletions(reason)
         report.compared = candidates.wanted
-        results = _repair(changes, report, allow_rejected_bans=allow_rejected_bans) if repair else _dry_run(changes)
-        for result in results:
+        for result in _repair(changes, report, repair) if repair else _dry_run(changes):
             report.undelivered += len(result.busy)
             report.refused += len(result.refused)
             for each in result.differences:
                 report.count(each)
-                on_difference(each)
+            yield result
     delivery.stored.wait_for_read_lease()
-    # A complete repair has done the work of the marks for whole types, and makes earlier drift reports obsolete.
-    if repair and not (only or report.undelivered or report.held_back):
-        done = {mark for kind in database.declarations for mark in comparison_marks(kind, database.watches)}
-        with database.transaction() as transaction:
-            remove_marks(transaction, [number for number, entity in unresolved.items() if entity in done])
-            save_progress(transaction, Progress(compared_at=time.time()), due_at=time.time())
-    return report
 
 
 def _changes(delivery: Delivery, candidates: Comparison, *, shard: bool) -> _Changes:
@@ -205,10 +237,10 @@ def _dry_run(changes: _Changes) -> Iterator[BatchResult]:
     for result in changes.deliver(is_dry=True):
         found = [each for each in result.unmarked_differences() if each not in shared]
         shared.update(each for each in found if each.entity in changes.deleted and each.subject in changes.deleted)
-        yield BatchResult([*result.busy, *result.marked], differences=found)
+        yield BatchResult([*result.busy, *result.marked], differences=found, refused=result.refused)
 
 
-def _repair(changes: _Changes, report: Reconciliation, *, allow_rejected_bans: bool) -> Iterator[BatchResult]:
+def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -> Iterator[BatchResult]:
     """Make the changes that take access away, and then the rest, unless one of the former could not be made."""
     bans, mixed = changes.delivery.stored.bans()
     denying = {*bans, *mixed}
@@ -222,10 +254,13 @@ def _repair(changes: _Changes, report: Reconciliation, *, allow_rejected_bans: b
             yield result._replace(busy=())  # a later step reports it
 
     yield from step(changes.write(bans))
-    if allow_rejected_bans or not rejected:
-        yield from step(changes.write(mixed))
+    goes_on = options.allow_rejected_bans or not options.holds_back_all
+    if goes_on or not rejected:
+        # A ban that was refused is tried again, so that it withholds the other rows of its entity.
+        yield from step(changes.write(denying))
     report.rejected_bans = [f"{each}: {why}" for each, why in rejected.items()]
-    is_held = bool(rejected) and not allow_rejected_bans
+    # Nothing would withhold the lifting of a doubtful ban, since its entity has no refused row.
+    is_held = bool(rejected) and not (options.allow_rejected_bans or (goes_on and not changes.doubtful_bans))
     may_lift = changes.may_remove(denying)
     if is_held or may_lift:
         yield from step(changes.deliver(lambda each: each.is_removal and not each.is_of(denying)))
@@ -255,14 +290,14 @@ def _stored_here(database: Database, only: str, report: Reconciliation) -> list[
     return [each for each in declared if each.type not in report.skipped]
 
 
-def _too_many_deletions(changes: _Changes, *, max_deletions: int, allow_mass_deletion: bool) -> str:
+def _too_many_deletions(changes: _Changes, options: RepairOptions) -> str:
     """Return a message about the limit that a repair would exceed; empty if it would exceed none."""
     excess = partial(
         _exceeded_limit,
         changes.candidates,
         undeclared=len(undeclared_rows(changes.delivery, changes.deleted, wait_s=_WAIT_FOR_LEASE_S)),
-        max_deletions=max_deletions,
-        allow_mass_deletion=allow_mass_deletion,
+        max_deletions=options.max_deletions,
+        allow_mass_deletion=options.allow_mass_deletion,
     )
     # Try the cheap count first: finding the application's own deletions reads every candidate again.
     return excess(exempt=_changed_meanwhile(changes.delivery, changes.candidates)) if excess(exempt=()) else ""

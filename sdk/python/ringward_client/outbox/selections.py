@@ -16,6 +16,7 @@ from ..declarations import Declaration, Source
 from ..keys import id_text
 from ..rows import Row, StoredRows
 from .tables import Database, Mark, Transaction, batches, by_type
+from .wanted import FAULT, RowFault
 from .watches import Column, Watch
 
 BAD_VALUE = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError)
@@ -39,23 +40,28 @@ class Selection(NamedTuple):
         return self._replace(ids={each for each in self.ids or () if f"{self.declaration.type}:{each}" not in entities})
 
     def wanted(self, transaction: Transaction) -> Iterator[Row]:
-        """Yield the rows that the application's tables produce."""
+        """Yield the rows that the application's tables produce, which ``merged`` reduces to one for each key."""
         kind = self.declaration.type
         ids = self.ids
         subjects = self.subjects
         for source in self.declaration.sources:
-            for entity, value in transaction.select(source, ids, subjects):
+            for entity, value, *details in transaction.select(source, ids, subjects):
                 # ``select`` may return more rows than were asked for.
                 if entity is None or value is None or (ids is not None and id_text(entity) not in ids):
                     continue
+                name = source.name
+                text = details[0] if details else ""
+                if isinstance(text, RowFault):
+                    name = FAULT + name
+                    text = text.reason
                 if not source.subject_type:
                     # An empty list has no element type, and means the same as a missing attribute.
                     if value != []:
-                        yield kind, id_text(entity), source.name, "", "", "", json.dumps(_plain(value), default=str)
+                        yield kind, id_text(entity), name, "", "", "", text or json.dumps(_plain(value), default=str)
                     continue
                 subject = id_text(value)
                 if subject and (subjects is None or subject in subjects):
-                    yield kind, id_text(entity), source.name, source.subject_type, subject, source.subject_relation, ""
+                    yield kind, id_text(entity), name, source.subject_type, subject, source.subject_relation, text
 
     def undecided(self, transaction: Transaction) -> Iterator[tuple[Row, str]]:
         """Yield what the ``undecided`` sources would produce if all their rows counted, each row with the reason."""
@@ -96,8 +102,10 @@ def selections_of(database: Database, transaction: Transaction, marks: Collectio
 
 
 def existing(transaction: Transaction, declaration: Declaration, ids: Collection[str]) -> set[str]:
-    """Return those of up to ``BATCH_SIZE`` ids that have a row."""
+    """Return those of up to ``BATCH_SIZE`` ids that have a row; all of them for a type without a table."""
     _, table, key, _ = declaration
+    if table is None:
+        return {*ids}
     return {id_text(row[0]) for row in transaction.select(Source("", table, key, key), ids)}
 
 

@@ -5,6 +5,9 @@ never wait for each other here. Times are Unix seconds.
 
 The column ``error`` has two uses. While ``due_at`` is 0, it holds the mark's scope, which says what part of the entity
 to deliver; a mark without one stands for the whole entity. Otherwise it holds the reason of a refusal.
+
+In an outbox that serves several tenants, marks and leases name an entity as ``document:acme/7``. A transaction for the
+tenant ``acme`` sees that entity as ``document:7``, and sees no other tenant's.
 """
 
 from __future__ import annotations
@@ -43,10 +46,12 @@ class Transaction(Protocol):
 
     Attributes:
         schema: The database schema of the outbox; empty for the search path.
+        tenant: Whose marks, leases and rows it reads, if the outbox serves several tenants; else empty.
     """
 
     is_sqlite: bool
     schema: str
+    tenant: str
 
     def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """Run SQL in which ``?`` stands for each value; return its rows, if it has any."""
@@ -55,6 +60,8 @@ class Transaction(Protocol):
         self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
     ) -> Iterable[Sequence[Any]]:
         """Yield the key and the value of a source's rows that count.
+
+        A third element, if there is one, is the text of the row's ``RowPeriod``, or a ``RowFault``.
 
         The result includes at least the rows with these ids and subjects; None stands for all. Raises the database's
         error if row-level security could hide a row.
@@ -193,12 +200,23 @@ def naming_hidden_rows(database: Database) -> Iterator[None]:
         ) from error
 
 
+def qualified(entity: str, tenant: str) -> str:
+    """Return the name of an entity in the outbox's tables."""
+    return entity.replace(":", f":{tenant}/", 1) if tenant else entity
+
+
+def unqualified(name: str, tenant: str) -> str:
+    """Return the entity of a tenant that has a name in the outbox's tables."""
+    return name.replace(f":{tenant}/", ":", 1) if tenant else name
+
+
 def add_marks(transaction: Transaction, marks: Iterable[Mark]) -> None:
     """Insert marks."""
     for part in batches(marks):
         values = ", ".join(["(?, ?, ?, ?, ?)"] * len(part))
         statement = f"INSERT INTO ringward_outbox ({MARK_COLUMNS}) VALUES {values}"  # noqa: S608 - constants
-        transaction.execute(statement, [value for mark in part for value in (*mark[:4], mark.error or mark.scope)])
+        rows = ((qualified(mark.entity, transaction.tenant), *mark[1:4], mark.error or mark.scope) for mark in part)
+        transaction.execute(statement, [value for row in rows for value in row])
 
 
 def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, Mark]:
@@ -206,15 +224,16 @@ def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, M
     rows = transaction.execute(
         f"SELECT id, {MARK_COLUMNS} FROM ringward_outbox"  # noqa: S608 - constants
         f" WHERE (changed_at IS NOT NULL OR due_at <= ?) AND entity IN ({places(entities)})",
-        [time.time(), *entities],
+        [time.time(), *(qualified(each, transaction.tenant) for each in entities)],
     )
-    return {row[0]: _mark(row[1:]) for row in rows}
+    return {row[0]: _mark(row[1:], transaction.tenant) for row in rows}
 
 
 def take_marks(transaction: Transaction, entities: Collection[str]) -> list[Mark]:
     """Delete and return the marks of up to ``BATCH_SIZE`` entities."""
     statement = f"DELETE FROM ringward_outbox WHERE entity IN ({places(entities)}) RETURNING {MARK_COLUMNS}"  # noqa: S608
-    return [*map(_mark, transaction.execute(statement, [*entities]))]
+    names = [qualified(each, transaction.tenant) for each in entities]
+    return [_mark(row, transaction.tenant) for row in transaction.execute(statement, names)]
 
 
 def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
@@ -336,6 +355,7 @@ def literal(text: str) -> str:
     return "'" + text.replace("'", "''") + "'"
 
 
-def _mark(row: Sequence[Any]) -> Mark:
-    mark = Mark(*row)
-    return mark if mark.due_at else mark._replace(error="", scope=mark.error)
+def _mark(row: Sequence[Any], tenant: str) -> Mark:
+    name, changed_at, is_deleted, due_at, text = row
+    error, scope = (text, "") if due_at else ("", text)
+    return Mark(unqualified(name, tenant), changed_at, is_deleted, due_at, error, scope)

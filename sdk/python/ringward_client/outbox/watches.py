@@ -5,6 +5,7 @@ A mark names an entity, as ``team:7``. Where a trigger can't tell the entity, th
 - ``team/key:KEY``: the key's text in SQL is not the id, as with a UUID on SQLite.
 - ``team/replaced:KEY``: SQLite's REPLACE may delete this row. It counts as deleted if it no longer exists.
 - ``team/WATCH:KEY``: a row of another table has changed, such as a user. It stands for the teams that refer to it.
+- ``team/unplaced:7``: the outbox serves several tenants, as ``ringward sync`` can, and the row names none.
 - ``team/all:``: any team may have changed.
 
 A mark's *scope* says what to deliver:
@@ -28,6 +29,23 @@ WHOLE = "*"
 ALL = "all"
 KEY = "key"
 REPLACED = "replaced"
+UNPLACED = "unplaced"
+
+
+class IdForm(NamedTuple):
+    """How ``ringward sync`` makes an id from the text of a column.
+
+    Attributes:
+        is_constant: Whether the id is the prefix alone, for any row in which the column has a value.
+        tenant: The column of the same row that names the tenant, with a form of its own.
+        is_unplaced: Whether there are several tenants, and the row names none.
+    """
+
+    prefix: str = ""
+    suffix: str = ""
+    is_constant: bool = False
+    tenant: Column | None = None
+    is_unplaced: bool = False
 
 
 class Column(NamedTuple):
@@ -38,6 +56,7 @@ class Column(NamedTuple):
         is_id: Whether the column's text in SQL is the id.
         mapped: The ORM's column.
         is_caseless: Whether different texts may name the same row.
+        form: None for the column of an ORM.
     """
 
     schema: str
@@ -46,6 +65,7 @@ class Column(NamedTuple):
     is_id: bool
     mapped: Any
     is_caseless: bool
+    form: IdForm | None = None
 
 
 class Catalog(Protocol):
@@ -85,6 +105,8 @@ class Watch(NamedTuple):
         """The text that precedes the key in a mark."""
         if self.via is not None:
             return f"{self.type}/{self.name}:"
+        if self.key.form and self.key.form.is_unplaced:
+            return f"{self.type}/{UNPLACED}:"
         return f"{self.type}:" if self.key.is_id else f"{self.type}/{KEY}:"
 
     def restricted(self, existing: Collection[str]) -> Watch:

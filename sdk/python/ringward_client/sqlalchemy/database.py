@@ -119,6 +119,8 @@ class SqlalchemyDatabase:
 class SqlalchemyTransaction:
     """Implements ``Transaction``."""
 
+    tenant = ""
+
     def __init__(self, connection: sa.Connection) -> None:
         self.is_sqlite = connection.dialect.name == "sqlite"
         self.schema = schemas_of(connection).get(None) or ""

@@ -9,13 +9,13 @@ comment is the id of the table for which the triggers were last renewed.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from ...declarations import InvalidDeclaration
 from ..receipts import NOTICE
 from ..tables import MARK_COLUMNS, Transaction, literal, quoted
-from ..watches import ALL, WHOLE, Watch, digest
+from ..watches import ALL, WHOLE, Column, Watch, digest
 
 # The trigger function, for which ``_body`` fills in the names. Installed functions are compared with this text.
 #
@@ -24,6 +24,8 @@ from ..watches import ALL, WHOLE, Watch, digest
 #   ``missing`` lists the watched columns that cannot be read. With any, the mark covers the whole entity. If the key
 #   itself is missing, it covers the whole type.
 # - At the end, the first call of a statement that has inserted a mark sends the notice for receipts.py.
+#
+# ``_id_parts`` has the parts that differ for ``ringward sync``, whose ids may have a prefix and a tenant.
 _BODY = """
 DECLARE
   old_row text[];  -- key, subject, watched columns
@@ -39,11 +41,11 @@ BEGIN
     IF TG_NARGS > 0 AND pg_partition_root(TG_RELID) IS NULL THEN  -- a partition that was detached
       RETURN NULL;
     END IF;
-    is_gone := NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {key});
+    is_gone := NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {key}){lacks_tenant};
     IF NOT is_gone THEN
       EXECUTE format(
-        'WITH made AS (%1$s SELECT DISTINCT $1 || (to_jsonb(%2$I) #>> ''{{}}''), $2, $3, 0, $4'
-        ' FROM %3$s %4$s WHERE %2$I IS NOT NULL RETURNING id) SELECT min(id) FROM made',
+        'WITH made AS (%1$s SELECT DISTINCT $1 || ({truncated}), $2, $3, 0, $4'
+        ' FROM %3$s %4$s WHERE {truncated_key} IS NOT NULL RETURNING id) SELECT min(id) FROM made',
         {insert_text}, {key}, CASE WHEN pg_partition_root(TG_RELID) IS NULL THEN 'ONLY' END, TG_RELID::regclass
       ) INTO first_id USING {prefix}, began, {is_own}, {whole};
     END IF;
@@ -58,7 +60,7 @@ BEGIN
       SELECT array_agg(to_jsonb(OLD) ->> name ORDER BY place), array_agg(to_jsonb(NEW) ->> name ORDER BY place),
              coalesce(array_agg(name) FILTER (WHERE NOT coalesce(to_jsonb(NEW), to_jsonb(OLD)) ? name), missing)
       INTO old_row, new_row, missing FROM unnest(ARRAY[{names}]) WITH ORDINALITY AS watched (name, place);
-    END;
+    END;{composed}
     IF missing = '{{}}' AND old_row = new_row OR TG_OP = 'INSERT' AND NOT {has_sources} THEN
       RETURN NULL;
     ELSIF {key} = ANY (missing) THEN
@@ -68,7 +70,7 @@ BEGIN
     END IF;
     is_gone := {is_own} AND old_row[1] IS NOT NULL AND old_row[1] IS DISTINCT FROM new_row[1];
     IF is_gone AND pg_partition_root(TG_RELID) IS NOT NULL THEN  -- it may have moved to another partition
-      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE %2$I = ($1).%2$I)', pg_partition_root(TG_RELID), {key})
+      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE {same_row})', pg_partition_root(TG_RELID), {key})
       INTO is_gone USING OLD;
     END IF;
     BEGIN
@@ -85,7 +87,7 @@ BEGIN
     ) SELECT min(id) INTO first_id FROM made;
     PERFORM nextval({sequence}), setval({sequence}, last_key) WHERE last_key IS NOT NULL;
   END IF;
-  IF first_id IS NOT NULL AND current_setting({setting}, true) IS DISTINCT FROM statement_timestamp()::text THEN
+  IF {notifies} AND current_setting({setting}, true) IS DISTINCT FROM statement_timestamp()::text THEN
     PERFORM set_config({setting}, statement_timestamp()::text, true);
     RAISE INFO '{notice}% %', first_id, extract(epoch FROM now());
   END IF;
@@ -365,7 +367,8 @@ def _body(watch: Watch, schema: str, *, has_virtual: bool) -> str:
         "whole": WHOLE,
     }
     return _BODY.format(
-        has_sources=bool(watch.sources),
+        # Rows of other tables may get their tenant from the new row.
+        has_sources=bool(watch.sources or (watch.key.form and watch.key.form.tenant)),
         insert=insert,
         is_own=watch.is_own,
         names=", ".join(map(literal, names)),
@@ -374,4 +377,66 @@ def _body(watch: Watch, schema: str, *, has_virtual: bool) -> str:
         old=old,
         virtual=_COMPUTE_VIRTUAL.format(names=", ".join(map(literal, watch.columns))) if has_virtual else "",
         **{name: literal(text) for name, text in texts.items()},
+        **_id_parts(watch),
     )
+
+
+def id_expression(column: Column, text_of: Callable[[str], str]) -> str:
+    """Return SQL for the id that a column with a form gives, without its tenant; NULL for an empty value.
+
+    Args:
+        text_of: Returns SQL for the text of the column with a name.
+    """
+    assert column.form
+    text = f"nullif({text_of(column.name)}, '')"
+    if column.form.is_constant:
+        return f"CASE WHEN {text} IS NOT NULL THEN {literal(column.form.prefix)} END"
+    return f"({literal(column.form.prefix)} || {text} || {literal(column.form.suffix)})"
+
+
+def tenant_expression(column: Column, text_of: Callable[[str], str]) -> str:
+    """Return SQL for the tenant that a column names.
+
+    A slash would end the tenant in a mark, and so select another tenant. Its escape is invalid in a tenant's id too.
+    """
+    return f"replace({id_expression(column, text_of)}, '/', '%2F')"
+
+
+def _id_parts(watch: Watch) -> dict[str, str]:
+    parts = {
+        "composed": "",
+        "lacks_tenant": "",
+        "notifies": "first_id IS NOT NULL",
+        "same_row": "%2$I = ($1).%2$I",
+        "truncated": "to_jsonb(%2$I) #>> ''{}''",
+        "truncated_key": "%2$I",
+    }
+    if watch.key.form is None:
+        return parts
+    tenant = watch.key.form.tenant
+
+    def key(text_of: Callable[[str], str]) -> str:
+        own = id_expression(watch.key, text_of)
+        return f"{tenant_expression(tenant, text_of)} || '/' || {own}" if tenant else own
+
+    def in_format(text: str) -> str:
+        return text.replace("%", "%%").replace("'", "''")
+
+    def assignments(row: str) -> list[str]:
+        def text_of(name: str) -> str:
+            return f"{row}[{watch.columns.index(name) + 3}]"
+
+        subject = [f"{row}[2] := {id_expression(watch.subject, text_of)};"] if watch.subject else []
+        return [f"{row}[1] := {key(text_of)};", *subject]
+
+    lines = [*assignments("old_row"), *assignments("new_row")]
+    if tenant:
+        name = literal(tenant.name)
+        lines.append(f"IF {name} = ANY (missing) THEN missing := missing || {literal(watch.key.name)}::text; END IF;")
+        parts["lacks_tenant"] = (
+            f" OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {name})"
+        )
+        parts["same_row"] += in_format(f" AND {quoted(tenant.name)} = ($1).{quoted(tenant.name)}")
+    truncated = in_format(key(lambda name: f"to_jsonb({quoted(name)}) #>> '{{}}'"))
+    composed = "".join(f"\n    {each}" for each in lines)
+    return parts | {"composed": composed, "notifies": "false", "truncated": truncated, "truncated_key": truncated}

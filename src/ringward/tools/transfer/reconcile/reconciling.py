@@ -25,7 +25,7 @@ from itertools import chain, groupby, islice
 from typing import NamedTuple
 
 from ringward.schema.dependencies import MemberKind
-from ringward.sdk.rows import PENDING, Comparison, Difference, StoredRows, comparison
+from ringward.sdk.rows import Comparison, Difference, StoredRows, comparison
 from ringward.tools.transfer.reconcile.ended_grants import EndedGrants
 from ringward.tools.transfer.reconcile.sides import AMBIGUOUS, INVALID, ApplicationSide, TenantSide
 from ringward.tools.transfer.write_order import RepairPhase, WriteOrder
@@ -301,7 +301,7 @@ class Reconciler:
         if found.wanted in _UNUSABLE:
             self._refuse(f"{found.entity}${found.name}: {_UNUSABLE[found.wanted]}", _member_set_by(found))
         elif found.has_times:
-            lacking = _member_set_by(found) if found.stored == PENDING else ()  # any other is in effect
+            lacking = _member_set_by(found) if found.is_pending else ()  # any other is in effect
             self._refuse(f"{found}: queries have no times, so it is left as it is", lacking)
         else:
             return True
