@@ -7,7 +7,7 @@ serve_commands/       serve, config
 node_commands/        data, check, lookup and others that call a node, and the connection options that they share
 schema_commands/      schema
 validation_commands/  validate, coverage, ast, replay, lsp
-transfer_commands/    import, export, compare, reconcile
+transfer_commands/    import, export, compare, reconcile, sync
 admin_commands/       health, cluster, key, migrate, repair
 shadow_commands/      shadow
 bench_commands/       bench

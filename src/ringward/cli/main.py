@@ -68,6 +68,7 @@ _COMMANDS_BY_TASK = {
         "export": "ringward.cli.transfer_commands.export:export_file",
         "compare": "ringward.cli.transfer_commands.compare:compare_node",
         "reconcile": "ringward.cli.transfer_commands.reconcile:reconcile",
+        "sync": "ringward.cli.transfer_commands.sync:sync",
         "shadow": "ringward.cli.shadow_commands.shadow:shadow",
     },
     "Operate a cluster": {

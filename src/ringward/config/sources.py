@@ -29,7 +29,9 @@ TARGET_VARIABLES = {
 }
 """The variables that choose whom a command calls and how, by the option that each stands for."""
 
-_CLIENT_VARIABLES = (TOKEN_VARIABLE, *TARGET_VARIABLES.values())
+SYNC_DATABASE_VARIABLE = "RINGWARD_SYNC_DATABASE"  # its password would show in the list of processes too
+
+_CLIENT_VARIABLES = (TOKEN_VARIABLE, SYNC_DATABASE_VARIABLE, *TARGET_VARIABLES.values())
 _BUILD_VARIABLES = ("RINGWARD_NATIVE", "RINGWARD_TAG")  # of setup.py and deploy/compose.yaml
 # These variables have our prefix but are not settings of a node. They are not reported as unknown.
 _NO_SETTINGS = (*_CLIENT_VARIABLES, *_BUILD_VARIABLES)

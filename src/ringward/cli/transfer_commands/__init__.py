@@ -8,6 +8,7 @@ import_permify.py  import, from Permify's database
 export.py          export
 compare.py         compare: a node against an export or another node
 reconcile.py       reconcile: a tenant against an application's database
+sync.py            sync: follows the tables of such a database
 memory.py          tunes the garbage collector for millions of rows
 
 Start at export.py, then read import_data.py.

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ringward.model.errors import InvalidRequest
-from ringward.model.suggestions import closest_name
-from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, read_yaml
+from ringward.text.located_yaml import YamlMap, YamlNode, YamlScalar, read_yaml
 from ringward.tools.documents.documents import SourceDocument
+from ringward.tools.documents.yaml_fields import items_of, map_of, text_of
 
 _SWITCHES = ("skip_unmatched", "allow_empty")
 _YAML_LINE_BREAK = re.compile("\r\n|[\r\n\x85\u2028\u2029]")
@@ -68,45 +68,18 @@ def _code_of(sql: str) -> list[str]:
 
 
 def _queries(text: str, name: str) -> list[Query]:
-    root = _map(read_yaml(text, name=name), name, required=("queries",))
-    return [_query(each, name) for each in _items(root, "queries", name)]
+    root = map_of(read_yaml(text, name=name), name, required=("queries",))
+    return [_query(each, name) for each in items_of(root, "queries", name)]
 
 
 def _query(node: YamlNode, name: str) -> Query:
-    entry = _map(node, name, required=("query", "rows"), optional=_SWITCHES)
-    sql = _text(entry.entries["query"], name, "a SELECT statement")
-    templates = [_text(each, name, "a template, in quotes if it begins with {") for each in _items(entry, "rows", name)]
+    entry = map_of(node, name, required=("query", "rows"), optional=_SWITCHES)
+    sql = text_of(entry.entries["query"], name, "a SELECT statement")
+    templates = [
+        text_of(each, name, "a template, in quotes if it begins with {") for each in items_of(entry, "rows", name)
+    ]
     switches = {key: _switch(entry, key, name) for key in _SWITCHES if key in entry.entries}
     return Query(f"{name}:{entry.line}", sql, templates, **switches)
-
-
-def _map(node: YamlNode, name: str, *, required: Sequence[str], optional: Sequence[str] = ()) -> YamlMap:
-    if not isinstance(node, YamlMap):
-        raise InvalidRequest(f"{name}:{node.line}: expected a map with {' and '.join(map(repr, required))}")
-    known = [*required, *optional]
-    for key in node.entries:
-        if key not in known:
-            near = closest_name(key, known)
-            hint = f"did you mean {near!r}?" if near else f"use {', '.join(known)}"
-            raise InvalidRequest(f"{name}:{node.lines[key]}: unknown key {key!r}; {hint}")
-    for key in required:
-        if key not in node.entries:
-            raise InvalidRequest(f"{name}:{node.line}: missing key {key!r}")
-    return node
-
-
-def _items(parent: YamlMap, key: str, name: str) -> Sequence[YamlNode]:
-    """Return the items of a list; a single value stands for a list of one."""
-    node = parent.entries[key]
-    if isinstance(node, YamlList) and not node.items:
-        raise InvalidRequest(f"{name}:{node.line}: {key!r} is empty")
-    return node.items if isinstance(node, YamlList) else [node]
-
-
-def _text(node: YamlNode, name: str, expected: str) -> str:
-    if not (isinstance(node, YamlScalar) and isinstance(node.value, str) and node.text.strip()):
-        raise InvalidRequest(f"{name}:{node.line}: expected {expected}")
-    return node.text.strip()
 
 
 def _switch(parent: YamlMap, key: str, name: str) -> bool:

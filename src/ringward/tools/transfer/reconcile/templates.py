@@ -17,7 +17,7 @@ from ringward.schema.grants import is_grant
 from ringward.storage.renames.twins import names_in
 from ringward.tools.transfer.files.columns import SHAPE, Cells, place_of, references_in
 
-_TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?.+)").fullmatch
+_TEMPLATE = re.compile(r"([^:#$]+):([^#$]+)(?:#([^@]+)@(.+)|\$([^|]+)\|(?:([^:]+):)?(.+))").fullmatch
 _SUBJECT = re.compile(r"([^:#]+):([^#]+)(?:#(.+))?").fullmatch
 _ID = re.compile(r"([^{}]*)(?:\{([^{}]+)\}([^{}]*))?").fullmatch
 _COLUMN = re.compile(r"\{[^{}]+\}")
@@ -48,6 +48,25 @@ class IdPattern(NamedTuple):
             return {}
         cells = {each.removeprefix(self.prefix).removesuffix(self.suffix) for each in ids}
         return {columns[place_of(self.column, columns)]: cells}
+
+
+class TemplateParts(NamedTuple):
+    """The parts of a template, each with its references to columns; empty where the template lacks them.
+
+    Attributes:
+        name: The relation or attribute.
+        subject: The whole subject of a relationship. Its three parts are empty unless it has the form ``type:id``.
+    """
+
+    entity_type: str
+    entity_id: str
+    name: str
+    subject: str
+    subject_type: str
+    subject_id: str
+    userset: str
+    kind: str
+    value: str
 
 
 class Declared(NamedTuple):
@@ -88,6 +107,26 @@ class Declared(NamedTuple):
         return key[0] == self.entity_type and key[2] == self.name and self.entity_id.matches(key[1])
 
 
+def split_template(template: str) -> TemplateParts:
+    """Return the parts of a template, or raise InvalidRequest."""
+    found = _TEMPLATE(template)
+    if found is None:
+        raise InvalidRequest(f"expected {SHAPE}, got {template!r}")
+    entity_type, entity_id, relation, subject, attribute, kind, value = found.groups("")
+    parts = _SUBJECT(subject)
+    subject_type, subject_id, userset = parts.groups("") if parts else ("", "", "")
+    userset = "" if userset == ELLIPSIS_RELATION else userset
+    return TemplateParts(
+        entity_type, entity_id, relation or attribute, subject, subject_type, subject_id, userset, kind, value
+    )
+
+
+def id_pattern(text: str) -> IdPattern | None:
+    """Return the pattern of an id; None if it has several columns or a stray brace."""
+    found = _ID(text)
+    return IdPattern(found[1], found[2], found[3] or "") if found else None
+
+
 def declared_by(template: str, schema: CompiledSchema, renames: RenameLog = NO_RENAMES) -> Declared:
     """Return what a template declares, under the new names of live renames.
 
@@ -95,35 +134,29 @@ def declared_by(template: str, schema: CompiledSchema, renames: RenameLog = NO_R
         InvalidRequest: The template does not declare exactly one relation or attribute.
         NotFound: The schema lacks a name in it, or a rename has dropped one.
     """
-    found = _TEMPLATE(template)
-    if found is None:
-        raise InvalidRequest(f"expected {SHAPE}, got {template!r}")
-    entity_type, entity_id, relation, subject, attribute, kind = found.groups()
-    if references_in([entity_type, relation or attribute]):
+    entity_type, entity_id, name, subject, subject_type, subject_id, userset, kind, _ = split_template(template)
+    if references_in([entity_type, name]):
         raise InvalidRequest(
             f"{template!r} takes its entity type, relation or attribute from a column, so a missing row would not say"
             " what to delete; write one template for each"
         )
-    pattern = _id_pattern(entity_id)
+    pattern = id_pattern(entity_id)
     if pattern is None:
         raise InvalidRequest(f"the entity id of {template!r} must have at most one column; join them in the query")
     new_name = schema.new_names.name
-    if attribute:
-        renames.ensure_not_dropped([DataName(NameUse.ATTRIBUTE, entity_type, attribute)])
-        attribute = new_name(entity_type, attribute)
+    if not subject:
+        renames.ensure_not_dropped([DataName(NameUse.ATTRIBUTE, entity_type, name)])
+        attribute = new_name(entity_type, name)
         _admit_attribute(schema, entity_type=entity_type, name=attribute, kind=kind)
         return Declared(template, entity_type, attribute, True, pattern, None)
-    parts = _SUBJECT(subject)
-    subject_type, subject_id, userset = parts.groups("") if parts else ("", "", "")
-    userset = "" if userset == ELLIPSIS_RELATION else userset
-    renames.ensure_not_dropped(names_in(RelationTuple(entity_type, "", relation, subject_type, "", userset)))
-    relation = new_name(entity_type, relation)
+    renames.ensure_not_dropped(names_in(RelationTuple(entity_type, "", name, subject_type, "", userset)))
+    relation = new_name(entity_type, name)
     userset = new_name(subject_type, userset)
     try:
         admit_tuple(schema, RelationTuple(entity_type, "", relation, subject_type, subject_id, userset))
     except NotFound as error:
         # A subject whose type or relation comes from a column is checked with each row instead.
-        subject_names = [subject_type, userset] if parts else [subject]
+        subject_names = [subject_type, userset] if subject_type else [subject]
         if error.code is not ErrorCode.SUBJECT_TYPE_NOT_FOUND or not references_in(subject_names):
             raise
     targets = schema.entities[entity_type].targets_with_wildcards(relation)
@@ -137,11 +170,11 @@ def declared_by(template: str, schema: CompiledSchema, renames: RenameLog = NO_R
             " would delete the others; load this relation with `ringward import`"
         )
     # The subject does not have the form type:id, as when a column holds all of it, so any subject may result.
-    if not parts:
+    if not subject_type:
         return Declared(template, entity_type, relation, False, pattern, None)
     subjects = re.compile(f"{_regex(f'{subject_type}:{subject_id}', '.+')}#{_regex(userset, '.*')}")
     is_limited = bool(_COLUMN.sub("", subject_id))
-    return Declared(template, entity_type, relation, False, pattern, _id_pattern(subject_id), subjects, is_limited)
+    return Declared(template, entity_type, relation, False, pattern, id_pattern(subject_id), subjects, is_limited)
 
 
 def _regex(text: str, column: str) -> str:
@@ -149,12 +182,7 @@ def _regex(text: str, column: str) -> str:
     return column.join(map(re.escape, _COLUMN.split(text)))
 
 
-def _id_pattern(text: str) -> IdPattern | None:
-    found = _ID(text)
-    return IdPattern(found[1], found[2], found[3] or "") if found else None
-
-
-def _admit_attribute(schema: CompiledSchema, *, entity_type: str, name: str, kind: str | None) -> None:
+def _admit_attribute(schema: CompiledSchema, *, entity_type: str, name: str, kind: str) -> None:
     entity = schema.entities.get(entity_type)
     expected = (entity.attributes.get(name) if entity else None) or AttributeKind.STRING
     given = AttributeKind.parse(kind) if kind and not references_in([kind]) else expected

@@ -1,0 +1,105 @@
+"""Implements the outbox's database interface for the tables of a file."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from itertools import count
+from typing import Any
+
+from ringward.sdk.declarations import Declaration, Source
+from ringward.sdk.outbox.tables import literal
+from ringward.sdk.outbox.watches import Watch, digest
+from ringward.tools.sync.connections import SCHEMA, BlockingConnection, Connections
+from ringward.tools.sync.mapping import SyncMapping
+from ringward.tools.sync.selects import select
+
+INSTALL_STEP = "run `ringward sync install`"
+
+
+def digest_of(text: str) -> str:
+    """Return the digest under which a file is installed."""
+    return digest(text)
+
+
+class SyncTransaction:
+    """Implements ``Transaction``."""
+
+    is_sqlite = False
+    schema = SCHEMA
+
+    def __init__(self, connection: BlockingConnection, tenant: str = "") -> None:
+        self.connection = connection
+        self.tenant = tenant
+
+    def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
+        """See Transaction."""
+        numbers = count(1)
+        if values:
+            statement = re.sub(r"\?", lambda _: f"${next(numbers)}", statement)
+        return self.connection.fetch(statement, *values)
+
+    def select(
+        self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
+    ) -> Iterable[Sequence[Any]]:
+        """See Transaction."""
+        return select(self.connection, source, tenant=self.tenant, ids=ids, subjects=subjects)
+
+    def loaded(self, column: Any, stored: Sequence[object]) -> Sequence[object]:  # noqa: ARG002 - of the interface
+        """Return the values unchanged, since the triggers write ids."""
+        return stored
+
+
+@dataclass(slots=True)
+class SyncDatabase:
+    """Implements ``Database``, on any thread.
+
+    Attributes:
+        tenant: As in ``Transaction``.
+        table_names: The tables whose triggers an installation removes, unless the file needs them.
+    """
+
+    connections: Connections
+    mapping: SyncMapping
+    tenant: str = ""
+    table_names: Collection[str] = ()
+    install_step: str = INSTALL_STEP
+    bypass_step: str = ""
+
+    @property
+    def declarations(self) -> Mapping[str, Declaration]:
+        """See Database."""
+        return self.mapping.declarations
+
+    @property
+    def watches(self) -> Sequence[Watch]:
+        """See Database."""
+        return self.mapping.watches
+
+    def stores(self, declaration: Declaration) -> bool:  # noqa: ARG002 - of the interface
+        """Return True, since a file describes one database."""
+        return True
+
+    @contextmanager
+    def transaction(
+        self,
+        *,
+        is_snapshot: bool = False,
+        as_application: bool = False,  # noqa: ARG002 - there is one role
+    ) -> Iterator[SyncTransaction]:
+        """Begin a transaction, as ``Database`` describes.
+
+        A snapshot fails if another file has been installed. Otherwise a delivery could remove the mark of a ban that
+        only the new file knows.
+        """
+        connection = self.connections.current
+        check = f"SELECT {SCHEMA}.expect({literal(digest_of(self.mapping.file.document.text))})"
+        with connection.transaction(is_snapshot=is_snapshot, then=check if is_snapshot else ""):
+            yield SyncTransaction(connection, self.tenant)
+
+    def sleep(self, seconds: float) -> None:
+        """See Database."""
+        time.sleep(seconds)

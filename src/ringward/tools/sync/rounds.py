@@ -1,0 +1,195 @@
+"""Delivers one round of the marks that are due: those of each tenant together, whatever their types."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import groupby
+
+import grpc
+
+from ringward.sdk.errors import CallFailed
+from ringward.sdk.outbox import tables
+from ringward.sdk.outbox.leases import Heartbeat
+from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified
+from ringward.sdk.outbox.watches import UNPLACED, parts_of
+from ringward.tools.client.connection import NodeClient
+from ringward.tools.sync.connections import SCHEMA, StatementFailed
+from ringward.tools.sync.database import SyncDatabase, SyncTransaction
+from ringward.tools.sync.delivery import SyncDelivery, delivery_to, marks_by_transaction
+from ringward.tools.sync.installation import OTHER_FILE
+from ringward.tools.sync.selects import tenants_by_id
+
+_log = logging.getLogger(__name__)
+
+_MARKS_FOR_TENANTS = 4 * BATCH_SIZE  # each tenant costs calls of its own, so a round takes more marks
+_RETRY_TYPE_S = 1.0
+_MAX_RETRY_TENANT_S = 60.0
+_OF_TENANT = (
+    grpc.StatusCode.FAILED_PRECONDITION,
+    grpc.StatusCode.INVALID_ARGUMENT,
+    grpc.StatusCode.NOT_FOUND,
+    grpc.StatusCode.PERMISSION_DENIED,
+    grpc.StatusCode.RESOURCE_EXHAUSTED,
+)
+
+
+@dataclass(slots=True)
+class SyncTarget:
+    """Delivers from a database to a node. Several threads may share it.
+
+    Attributes:
+        database: Replaced when the tables or the installed file change.
+        unreadable: The types whose tables could not be read, each with the time and the reason.
+        reached: The tenant of the last delivery that succeeded.
+    """
+
+    database: SyncDatabase
+    node: NodeClient
+    heartbeat: Heartbeat
+    unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
+    reached: str | None = None
+    _recorded: set[str] = field(default_factory=set)
+
+    def delivery(self, tenant: str) -> SyncDelivery:
+        """Return the delivery to a tenant, as ``delivery_to`` does."""
+        return delivery_to(tenant, database=self.database, node=self.node, heartbeat=self.heartbeat)
+
+    def due_marks(self, *, wait_s: float) -> list[str]:
+        """Return the names of some marks that are due and not being delivered, as soon as there are any."""
+        database = self.database
+        most = _MARKS_FOR_TENANTS if database.mapping.file.has_tenants else BATCH_SIZE
+        now = time.monotonic()
+        skipped = [kind for kind, (since, _) in self.unreadable.copy().items() if now < since + _RETRY_TYPE_S]
+        with database.transaction() as transaction:
+            return [each for (each,) in transaction.execute(f"SELECT {SCHEMA}.due(?, ?, ?)", [most, skipped, wait_s])]
+
+    def deliver(self, names: Sequence[str]) -> int:
+        """Deliver marks, and return the number of relationships and attributes that have changed.
+
+        Raises CallFailed and SyncFailed, unless only one tenant or one type is concerned.
+        """
+        placed = [each for each in names if not parts_of(each)[1]]
+        # Deliver the rows of a transaction together, also if some of them named no tenant.
+        placed += self._place([each for each in names if parts_of(each)[1] == UNPLACED])
+        by_tenant = defaultdict(set)
+        for name in placed:
+            tenant, entity = split_name(name, has_tenants=self.database.mapping.file.has_tenants)
+            by_tenant[tenant].add(entity)
+        return sum(self._deliver(tenant, part) for tenant, each in by_tenant.items() for part in batches(sorted(each)))
+
+    def record_tenant(self, tenant: str) -> None:
+        """Record that a tenant has been reached, so that it is compared even if the tables no longer name it."""
+        self.reached = tenant
+        if tenant and tenant not in self._recorded:
+            with self.database.transaction() as transaction:
+                transaction.execute("INSERT INTO ringward_tenants VALUES (?) ON CONFLICT DO NOTHING", [tenant])
+            self._recorded.add(tenant)
+
+    def _deliver(self, tenant: str, entities: Sequence[str]) -> int:
+        by_type = {kind: [*same] for kind, same in groupby(entities, lambda each: parts_of(each)[0])}
+        delivery = self.delivery(tenant)
+        # An earlier file had these types. What it has produced stays in Ringward.
+        if removed := [
+            each for kind in by_type.keys() - delivery.database.declarations.keys() for each in by_type[kind]
+        ]:
+            return self._drop(delivery, removed) + self._deliver(tenant, sorted({*entities} - {*removed}))
+        try:
+            result = delivery.deliver_batch(entities) if entities else None
+        except StatementFailed as error:
+            if error.sqlstate == OTHER_FILE:
+                raise
+            if len(by_type) > 1:
+                return sum(self._deliver(tenant, each) for each in by_type.values())
+            self._skip(next(iter(by_type)), error)
+            return 0
+        except CallFailed as error:
+            if not (tenant and is_of_tenant(error)):
+                raise
+            self._refuse(delivery, entities, str(error))
+            return 0
+        for kind in by_type:
+            self.unreadable.pop(kind, None)
+        if result is None or not result.marked:
+            return 0
+        self.record_tenant(tenant)
+        return len(result.differences)
+
+    def _skip(self, kind: str, error: StatementFailed) -> None:
+        reason = f"the changes of {kind} are not delivered: {error.cause}"
+        if self.unreadable.get(kind, (0, ""))[1] != reason:
+            _log.error(reason)
+        self.unreadable[kind] = time.monotonic(), reason
+
+    def _drop(self, delivery: SyncDelivery, entities: Collection[str]) -> int:
+        with delivery.database.transaction(is_snapshot=True) as transaction:
+            marks = tables.marks_of(transaction, entities)
+        with delivery.database.transaction() as transaction:
+            tables.remove_marks(transaction, marks)
+        _log.warning(f"{len(entities)} changed entities, such as {min(entities)!r}, are of a type that the file lacks")
+        return 0
+
+    def _refuse(self, delivery: SyncDelivery, entities: Collection[str], reason: str) -> None:
+        """Postpone the marks of a tenant, but only briefly at first: a new tenant may be about to get its schema."""
+        now = time.time()
+        with delivery.database.transaction() as transaction:
+            marks = tables.take_marks(transaction, entities)
+            refused = marks_by_transaction({each.entity: reason for each in marks}, marks)
+            waits = ((each, min(max(now - (each.changed_at or now), 1), _MAX_RETRY_TENANT_S)) for each in refused)
+            tables.add_marks(transaction, (each._replace(due_at=now + wait_s) for each, wait_s in waits))
+
+    def _place(self, names: Sequence[str]) -> list[str]:
+        """Replace unplaced marks by marks with tenants, and return the names of those."""
+        placed: list[str] = []
+        for kind, same in groupby(sorted(names), lambda each: parts_of(each)[0]):
+            try:
+                with self.database.transaction() as transaction:
+                    taken = [mark for part in batches(same) for mark in tables.take_marks(transaction, part)]
+                    marks = [*self._placed(transaction, kind, taken)]
+                    tables.add_marks(transaction, marks)
+            except StatementFailed as error:
+                self._skip(kind, error)
+            else:
+                placed += (each.entity for each in marks)
+        # The deletion of a shared row concerns every tenant. Such marks take their turns in later rounds.
+        return placed[:_MARKS_FOR_TENANTS]
+
+    def _placed(self, transaction: SyncTransaction, kind: str, marks: Collection[Mark]) -> Iterator[Mark]:
+        """Yield the marks with their tenants.
+
+        If an entity has left a tenant, the trigger of its own table has marked it there.
+        """
+        declaration = self.database.declarations.get(kind)
+        found: Mapping[str, str] = {}
+        everywhere: Iterable[str] = ()
+        if declaration and declaration.table and declaration.table.tenant:
+            ids = {parts_of(each.entity)[2] for each in marks}
+            found = tenants_by_id(transaction.connection, declaration.table, declaration.key, ids)
+        else:
+            everywhere = recorded_tenants(transaction)
+        for mark in marks:
+            name = parts_of(mark.entity)[2]
+            for tenant in [found[name]] if name in found else everywhere:
+                yield mark._replace(entity=qualified(f"{kind}:{name}", tenant))
+
+
+def recorded_tenants(transaction: SyncTransaction) -> list[str]:
+    """Return the tenants that have been delivered to."""
+    return [each for (each,) in transaction.execute("SELECT tenant FROM ringward_tenants ORDER BY tenant")]
+
+
+def is_of_tenant(error: CallFailed) -> bool:
+    """Return whether a call may have failed because of its tenant, so that those of other tenants may succeed."""
+    return error.code in _OF_TENANT
+
+
+def split_name(name: str, *, has_tenants: bool) -> tuple[str, str]:
+    """Return the tenant and the entity of a mark."""
+    if not has_tenants:
+        return "", name
+    kind, _, rest = name.partition(":")
+    tenant, _, key = rest.partition("/")
+    return tenant, f"{kind}:{key}"
