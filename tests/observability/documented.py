@@ -6,10 +6,12 @@ import re
 from collections.abc import Iterator, Set
 
 import grpc
+from prometheus_client import generate_latest
 
 from ringward.node.overview.kinds import FINDING_KINDS
+from ringward.tools.sync.monitoring import WorkerState
 from tests.observability.promql import matched_values
-from tests.support.catalogue import DOCUMENT, documented, documented_values
+from tests.support.catalogue import DOCUMENT, documented, documented_values, exported
 
 _OF_PROCESSES = re.compile(r"`((?:process|python)_\w+)`")
 
@@ -25,6 +27,11 @@ def documented_metrics() -> dict[str, frozenset[str]]:
         else:
             metrics[name] = labels
     return metrics
+
+
+def sync_metrics() -> dict[str, frozenset[str]]:
+    """Return the labels of each metric that a sync worker exports."""
+    return {name: labels for name, _, labels in exported(generate_latest(WorkerState().registry).decode()).metrics}
 
 
 def unknown_values(expression: str) -> Iterator[tuple[str, str]]:

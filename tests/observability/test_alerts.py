@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.observability.documented import documented_metrics, unknown_values
+from tests.observability.documented import documented_metrics, sync_metrics, unknown_values
 from tests.observability.promql import OF_TARGETS, named_labels, selectors, unknown
 from tests.observability.stories import STORIES
 from tests.observability.stories.story import as_promtool_has_it
@@ -28,8 +28,8 @@ def severities_of(alert: dict[str, Any]) -> list[str]:
 
 
 def known_metrics() -> dict[str, frozenset[str]]:
-    """What nodes export, and what the rules record of it."""
-    return documented_metrics() | RECORDED
+    """What nodes and sync workers export, and what the rules record of it."""
+    return documented_metrics() | sync_metrics() | RECORDED
 
 
 @pytest.mark.extended

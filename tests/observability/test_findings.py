@@ -44,6 +44,7 @@ FINDINGS_OF = {
 _HISTORY = "it needs hours of history, and a verdict looks back a minute"
 _EARLY = "it warns of a cause early; once callers are affected, calls are found to be slow, refused or failing"
 _VIEWS = "it compares the rings of all nodes, and a verdict starts from the ring of one"
+_WORKER = "it is about sync workers, which are no nodes"
 WITHOUT_FINDING = {
     "RingwardErrorBudgetFast": _HISTORY,
     "RingwardErrorBudgetSlow": _HISTORY,
@@ -61,6 +62,10 @@ WITHOUT_FINDING = {
     "RingwardStoreSlow": _EARLY,
     "RingwardPoolWaits": _EARLY,
     "RingwardConcurrencyNearLimit": _EARLY,
+    "RingwardSyncDown": _WORKER,
+    "RingwardSyncLag": _WORKER,
+    "RingwardSyncProblems": _WORKER,
+    "RingwardSyncRowsRefused": _WORKER,
 }
 
 PARTLY_COVERED = {

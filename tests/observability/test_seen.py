@@ -8,6 +8,7 @@ import re
 import pytest
 
 from helm.dashboards.generate import DASHBOARDS
+from tests.observability.documented import sync_metrics
 from tests.observability.files import queries_of
 from tests.observability.promql import selectors, unknown
 from tests.observability.queries import without_variables
@@ -62,7 +63,7 @@ def test_real_nodes_export_all_rule_metrics(scene: Scene) -> None:
     wrong = {
         rule.get("alert") or rule["record"]: found
         for rule in RULES
-        if (found := unknown(rule["expr"], {**scene.exported, **RECORDED}))
+        if (found := unknown(rule["expr"], {**scene.exported, **sync_metrics(), **RECORDED}))
     }
     assert not wrong
 

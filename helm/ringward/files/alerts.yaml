@@ -825,3 +825,51 @@ groups:
           summary: Ringward's nodes don't share their rate limit
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} can't reach Redis, so each node applies the limit alone."
           runbook_url: docs/reference/alerts.md#ringwardclusterlimitapart
+
+  # The workers of `ringward sync`. They need a job of their own, or the alerts above would count them as nodes.
+  # All workers of a job report on the same database.
+  - name: ringward-sync
+    rules:
+      # The chart's job is known by its name, even if no worker ever started. Any other is known for a day after its last worker.
+      - alert: RingwardSyncDown
+        expr: |
+          count by (namespace, job) (up{job="ringward-sync"} or last_over_time(ringward_sync_problems[1d]))
+          unless on (namespace, job) ringward_sync_problems
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: No Ringward sync worker is running, so access is neither granted nor revoked
+          description: "No worker of {{ $labels.job }} {{ $labels.namespace }} answers Prometheus."
+          runbook_url: docs/reference/alerts.md#ringwardsyncdown
+
+      - alert: RingwardSyncLag
+        expr: max by (namespace, job) (ringward_sync_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Changes of the application's tables reach Ringward late
+          description: "The oldest change that {{ $labels.job }} {{ $labels.namespace }} has not delivered is {{ $value | humanizeDuration }} old."
+          runbook_url: docs/reference/alerts.md#ringwardsynclag
+
+      # Critical, because the lag shows neither the changes that a missing trigger loses, nor those in an unreachable database.
+      - alert: RingwardSyncProblems
+        expr: max by (namespace, job) (ringward_sync_problems) > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: A Ringward sync worker reports a problem, so Ringward may differ from the application's tables
+          description: "A worker of {{ $labels.job }} {{ $labels.namespace }} reports {{ $value }} problem(s). Its /healthz lists them."
+          runbook_url: docs/reference/alerts.md#ringwardsyncproblems
+
+      - alert: RingwardSyncRowsRefused
+        expr: max by (namespace, job) (ringward_sync_refused_entities) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Rows of the application's tables cannot be written to Ringward
+          description: "{{ $value }} entities of {{ $labels.job }} {{ $labels.namespace }} have refused rows. `ringward sync status` lists them."
+          runbook_url: docs/reference/alerts.md#ringwardsyncrowsrefused

@@ -9,5 +9,6 @@ from tests.observability.stories.cluster import CLUSTER
 from tests.observability.stories.findings import FINDINGS
 from tests.observability.stories.nodes import NODES
 from tests.observability.stories.store import STORE
+from tests.observability.stories.sync import SYNC
 
-STORIES = KINDS_OF_CALLS + BUDGETS + FINDINGS + NODES + CLUSTER + STORE + ADMISSION
+STORIES = KINDS_OF_CALLS + BUDGETS + FINDINGS + NODES + CLUSTER + STORE + ADMISSION + SYNC
