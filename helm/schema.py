@@ -96,6 +96,8 @@ _RESOURCES = _object(limits=_QUANTITIES, requests=_QUANTITIES)
 _ROUTE_PARENT = {"type": "object", "required": ["name"], "properties": {"name": _TEXT}}
 _VARIABLE = _object(("name",), name={"type": "string", "minLength": 1}, value=_TEXT, valueFrom={"type": "object"})
 _VARIABLE_SOURCE = _object(prefix=_TEXT, configMapRef={"type": "object"}, secretRef={"type": "object"})
+_VOLUMES = {"type": "array", "items": {"type": "object", "required": ["name"]}}
+_MOUNTS = {"type": "array", "items": {"type": "object", "required": ["name", "mountPath"]}}
 _POD_TERMS = _object(
     preferredDuringSchedulingIgnoredDuringExecution=_OBJECTS, requiredDuringSchedulingIgnoredDuringExecution=_OBJECTS
 )
@@ -137,8 +139,8 @@ CONSTRAINTS: Mapping[str, Schema] = {
     "extraEnv": {"type": "array", "items": _VARIABLE},
     "extraInitContainers": _containers(),
     "extraSidecars": _containers(restartPolicy=_one_of("Always")),
-    "extraVolumeMounts": {"type": "array", "items": {"type": "object", "required": ["name", "mountPath"]}},
-    "extraVolumes": {"type": "array", "items": {"type": "object", "required": ["name"]}},
+    "extraVolumeMounts": _MOUNTS,
+    "extraVolumes": _VOLUMES,
     "gateway.grpcHostnames": _NAMES,
     "gateway.grpcRouteKind": _one_of("", "GRPCRoute", "HTTPRoute"),
     "gateway.httpHostnames": _NAMES,
@@ -195,6 +197,16 @@ CONSTRAINTS: Mapping[str, Schema] = {
     "spread.minZones": _integer(0, 100),
     "spread.zones": _one_of("ScheduleAnyway", "DoNotSchedule"),
     "startup.seconds": _integer(10, 86_400),
+    "sync.compareEvery": _DURATION,
+    "sync.egressRules": _OBJECTS,
+    "sync.extraEnv": {"type": "array", "items": _VARIABLE},
+    "sync.extraSidecars": _containers(restartPolicy=_one_of("Always")),
+    "sync.extraVolumeMounts": _MOUNTS,
+    "sync.extraVolumes": _VOLUMES,
+    "sync.podAnnotations": _STRING_MAP,
+    "sync.podLabels": _STRING_MAP,
+    "sync.replicas": _integer(0, 100),
+    "sync.resources": _RESOURCES,
     "test.podAnnotations": _STRING_MAP,
     "test.podLabels": _STRING_MAP,
     "tls.public.dnsNames": _NAMES,

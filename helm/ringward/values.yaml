@@ -405,7 +405,7 @@ startup:
 
 monitoring:
   serviceMonitor:
-    # Let the Prometheus Operator scrape the nodes.
+    # Let the Prometheus Operator scrape the nodes and the sync workers.
     enabled: false
     # Labels that your Prometheus selects.
     labels: {}
@@ -449,6 +449,68 @@ sidecar:
   # traffic, and the application must handle failed checks (README.md#readiness-of-a-sidecar).
   readinessProbe: true
 
+# Workers that keep Ringward in step with an application's PostgreSQL tables (README.md#sync).
+sync:
+  # Run `ringward sync` in a Deployment of its own.
+  enabled: false
+  # Text of the tables file, as from `--set-file sync.tables=sync.yaml`. It is not a mapping, from which Helm could drop
+  # a condition such as `revoked_at: null`.
+  tables: ""
+  # Tenant to write to; empty means t1, or the tenant column of the tables file.
+  tenant: ""
+  # Number of workers. Each holds 4 connections to the application's database.
+  replicas: 2
+  # Time between two comparisons of Ringward with the tables.
+  compareEvery: 10m
+  # The tables hold only a part of the tenant's entities (`--shard`).
+  shard: false
+  # Secret with the URI of the application's database, including the password.
+  uriSecret:
+    # Name of the Secret.
+    name: ""
+    # Key in the Secret.
+    key: uri
+  # Secret with one API key that has the roles `read` and `write-data`.
+  keySecret:
+    # Name of the Secret. Needed if callers authenticate with keys or tokens.
+    name: ""
+    # Key in the Secret.
+    key: key
+  install:
+    # Run `ringward sync install` in an init container of each worker. Turn it off if your migrations run that command.
+    enabled: true
+    # Secret with the URI of the tables' owner; without it the init container uses `sync.uriSecret`.
+    uriSecret:
+      # Name of the Secret; empty means none.
+      name: ""
+      # Key in the Secret.
+      key: uri
+  # How workers connect to nodes with `tls.public`. By default they trust the ca.crt in the Secret of `tls.public`.
+  tls:
+    # Name that the nodes' certificate must have; empty means NAME.NAMESPACE.svc.
+    hostname: ""
+    # Trust the public CAs instead.
+    systemCAs: false
+    # Secret with the workers' tls.crt and tls.key. Needed with `tls.public.clientCertificates`.
+    secretName: ""
+  # Destinations besides the nodes and DNS: the application's database (NetworkPolicyEgressRule each). Needed with
+  # `networkPolicy.egress.restricted`.
+  egressRules: []
+  # CPU and memory of a worker; empty requests 100m and 128Mi, with a limit of 512Mi.
+  resources: {}
+  # Labels of the workers' pods.
+  podLabels: {}
+  # Annotations of the workers' pods.
+  podAnnotations: {}
+  # Native sidecars for the workers' pods, such as a database proxy (Container each).
+  extraSidecars: []
+  # More volumes for the workers' pods, such as one with the database's CA (Volume each).
+  extraVolumes: []
+  # Their mounts in the worker and the init container (VolumeMount each).
+  extraVolumeMounts: []
+  # Environment variables for the same containers, such as PGSSLROOTCERT (EnvVar each).
+  extraEnv: []
+
 # Native sidecars for the pods of nodes and migrations (Container each; README.md#extra-containers).
 extraSidecars: []
 # Init containers for the same pods. They run after those sidecars have started, and before the chart's own.
@@ -475,7 +537,7 @@ podLabels: {}
 # Annotations of the nodes' pods.
 podAnnotations: {}
 # Affinity of the nodes' pods, to which `spread.hosts` adds its term. `nodeAffinity` also applies to the pods of
-# migrations and `helm test`.
+# migrations, sync workers and `helm test`.
 affinity: {}
 # Labels of the machines to run on.
 nodeSelector: {}

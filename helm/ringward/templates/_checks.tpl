@@ -133,6 +133,9 @@
 {{- end -}}
 {{- $problems = concat $problems (include "ringward.label-problems" . | fromJsonArray) (include "ringward.variable-problems" . | fromJsonArray) -}}
 {{- $problems = concat $problems (include "ringward.password-problems" . | fromJsonArray) (include "ringward.file-findings" . | fromJson).problems -}}
+{{- if (.Values.sync).enabled -}}
+  {{- $problems = concat $problems (include "ringward.sync-problems" . | fromJsonArray) -}}
+{{- end -}}
 {{- with $problems -}}
 {{- printf "\n\nThese values do not go together:\n  - %s\n" (join "\n  - " .) | fail -}}
 {{- end -}}

@@ -1,4 +1,4 @@
-{{/* The labels of objects and pods. Selectors use only release-labels and node-labels, which no value changes. */}}
+{{/* The labels of objects and pods. Selectors use only release-labels, node-labels and sync-labels, which no value changes. */}}
 
 {{/* The given mappings as one, or nothing if that is empty. A later one takes precedence, and any may be nil. */}}
 {{- define "ringward.merged" -}}
@@ -47,12 +47,18 @@ app.kubernetes.io/component: node
 {{- end }}
 {{- end }}
 
+{{/* Which pods are sync workers. */}}
+{{- define "ringward.sync-labels" -}}
+app.kubernetes.io/component: sync
+{{ include "ringward.release-labels" . }}
+{{- end }}
+
 {{/* The user's labels that would change what a selector matches, as a JSON list of problems. */}}
 {{- define "ringward.label-problems" -}}
 {{- $selected := list "app.kubernetes.io/component" "app.kubernetes.io/instance" "app.kubernetes.io/name" "pod-template-hash" "ringward/nodes-of" "ringward/revision" -}}
 {{- $problem := "%s: the chart selects by the label %s, so it can't be set to %q; choose another label" -}}
 {{- $problems := list -}}
-{{- range $place, $labels := dict "commonLabels" .Values.commonLabels "migrations.podLabels" .Values.migrations.podLabels "test.podLabels" .Values.test.podLabels -}}
+{{- range $place, $labels := dict "commonLabels" .Values.commonLabels "migrations.podLabels" .Values.migrations.podLabels "sync.podLabels" (.Values.sync).podLabels "test.podLabels" .Values.test.podLabels -}}
   {{- range $name, $value := $labels -}}
     {{- if has $name $selected -}}
       {{- $problems = append $problems (printf $problem $place $name $value) -}}

@@ -143,6 +143,21 @@ one file of values may serve several set-ups. A value counts as set if it is nei
 - when: {{ not $v.serviceAccount.create }}
   because: serviceAccount.create is false
   values: [serviceAccount.annotations]
+- when: {{ not ($v.sync).enabled }}
+  because: sync.enabled is false
+  values: [sync]
+- when: {{ eq (toJson (($v.sync).install).enabled) "false" }}
+  because: sync.install.enabled is false
+  values: [sync.install]
+- when: {{ not (include "ringward.needs-token" .) }}
+  because: authn.method is neither preshared nor oidc
+  values: [sync.keySecret]
+- when: {{ not $v.tls.public.enabled }}
+  because: tls.public.enabled is false
+  values: [sync.tls]
+- when: {{ not (and $v.networkPolicy.enabled $v.networkPolicy.egress.restricted) }}
+  because: networkPolicy.enabled or networkPolicy.egress.restricted is false
+  values: [sync.egressRules]
 {{- range list "dashboards" "rules" "serviceMonitor" }}
 - when: {{ not (index $v.monitoring .).enabled }}
   because: monitoring.{{ . }}.enabled is false

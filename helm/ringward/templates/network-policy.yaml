@@ -18,6 +18,10 @@ spec:
             matchLabels:
               {{- include "ringward.release-labels" $ | nindent 14 }}
               app.kubernetes.io/component: test
+        {{- if ($.Values.sync).enabled }}
+        - podSelector:
+            matchLabels: {{- include "ringward.sync-labels" $ | nindent 14 }}
+        {{- end }}
       {{- end }}
     {{- if .Values.cluster.enabled }}
     - ports:
