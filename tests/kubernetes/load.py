@@ -84,8 +84,11 @@ class Load:
         self.wrong: list[str] = []
         self.failed: list[str] = []
 
-    def write_data(self) -> None:
+    def write_schema(self) -> None:
         self._post("schemas/write", {"schema": SCHEMA})
+
+    def write_data(self) -> None:
+        self.write_schema()
         tuples = [_tuple(f"document {n} parent folder {n % _FOLDERS}") for n in range(_DOCUMENTS)]
         tuples += [_tuple(f"folder {n} viewer user u{n}") for n in range(_FOLDERS)]
         self._post("data/write", {"metadata": {}, "tuples": tuples})
