@@ -12,6 +12,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.proto.generate_client import descriptors
 from ringward.schema.compiler import compile_schema
 from ringward.tools.schemas.codegen import go
+from tests.sdk.languages.runners import go_test
 from tests.support.certificates import Files, issue
 from tests.support.renamed_schemas import LIVE
 from tests.support.running_node import running_node
@@ -92,12 +93,6 @@ def project(tmp_path):
 
 def rendered(schema):
     return go.render(compile_schema(schema), package="schema")
-
-
-def go_test(pattern, *, cwd=INTEGRATION, **env):
-    output = run("go", "test", "-count=1", "-vet=off", "-v", "-run", pattern, ".", cwd=cwd, env=env).stdout
-    assert "--- PASS" in output
-    assert "--- SKIP" not in output
 
 
 def test_client_against_fake_nodes():

@@ -14,6 +14,7 @@ import trustme
 from ringward_client import Client
 from tests.sdk.languages.player import Player
 from tests.sdk.languages.proxies import Faults, rest_proxy
+from tests.sdk.languages.runners import assert_file_passes, assert_passes, generate_prisma
 from tests.support.certificates import Files, issue
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import read_until
@@ -23,8 +24,6 @@ from tests.support.typescript_projects import TOOLS, TSC, application, copy_of_t
 
 pytestmark = pytest.mark.slow
 
-# Generating a client needs no schema engine, but Prisma downloads one unless it is given a path.
-OFFLINE = {"PRISMA_SCHEMA_ENGINE_BINARY": shutil.which("true"), "CHECKPOINT_DISABLE": "1"}
 RUNTIMES = {
     "bun": ("@oven/bun-linux-x64", "1.5.0", "bin/bun --no-install main.js"),
     "deno": ("@deno/linux-x64-glibc", "2.9.10", "deno run --allow-net=127.0.0.1 main.js"),
@@ -74,12 +73,6 @@ def unused_port():
         return probe.getsockname()[1]
 
 
-def generate_prisma(project, provider):
-    text = (project / "schema.prisma").read_text().replace("postgresql", provider)
-    (project / f"{provider}.prisma").write_text(text.replace("@db.Uuid", "") if provider == "sqlite" else text)
-    run(TOOLS / "prisma", "generate", "--no-hints", f"--schema={provider}.prisma", cwd=project, env=OFFLINE)
-
-
 def play(steps, *, driver, node):
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
     with rest_proxy(node, faults := Faults()) as address, subprocess.Popen(["node", driver], **pipes) as process:
@@ -87,15 +80,6 @@ def play(steps, *, driver, node):
             Player(process, node, address, faults).play_all(steps)
         finally:
             process.kill()
-
-
-def assert_passes(project, name, **env):
-    run(*TSC, f"{name}.test.ts", cwd=project)
-    assert_file_passes(project / f"{name}.test.js", **env)
-
-
-def assert_file_passes(file, **env):
-    assert "# fail 0" in run("node", "--test-reporter=tap", file, cwd=file.parent, env=env).stdout
 
 
 @pytest.mark.parametrize("name", ["addresses", "arguments", "transport", "watch"])
