@@ -30,6 +30,9 @@ var (
 	ErrPreconditionFailed = errors.New("precondition failed")
 	// ErrTooLarge means that the request, or the work it takes, exceeds a limit. A retry does not help.
 	ErrTooLarge = errors.New("too large")
+	// ErrCommittedNotSynced means that [CommitSynced] has committed, but checks may not see the changes. Do not repeat
+	// the transaction.
+	ErrCommittedNotSynced = errors.New("committed, but not synced")
 )
 
 // CallFailed is the error of a call that a node refused or did not answer. It may match [ErrUnavailable],

@@ -1,11 +1,14 @@
 // Restricts Drizzle queries on PostgreSQL and SQLite to the rows on which a subject has a permission.
+// Also runs a transaction, and waits until `ringward sync` has delivered its changes.
 
 import { type Column, type SQL, sql } from "drizzle-orm";
+import type { PgTransactionConfig } from "drizzle-orm/pg-core";
 import { show } from "./arguments.js";
 import type { Client } from "./client.js";
 import { type ColumnTest, integerIds, permittedRows, translated, uuidIds } from "./conditions.js";
-import type { LookupOptions } from "./options.js";
+import type { LookupOptions, SyncOptions } from "./options.js";
 import type { ColumnName, EntityType, Permission, Schema } from "./schema.js";
+import { commitAndWait, type Database } from "./sync.js";
 import type { Subject } from "./values.js";
 
 export interface DrizzleOptions<S extends Schema = Schema, C extends string = string> extends LookupOptions<S> {
@@ -31,6 +34,26 @@ export async function permitted<S extends Schema, T extends EntityType<S>, C ext
     all: (operands) => (operands.length > 0 ? sql`(${sql.join(operands, sql` and `)})` : sql`(1 = 1)`),
     not: (operand) => sql`(not ${operand})`,
   });
+}
+
+/** Runs `work` in a transaction, commits, and returns its result once checks see the changes. Throws CommittedNotSynced. */
+export async function synced<Tx extends { execute(query: SQL): PromiseLike<unknown> }, T>(
+  db: { transaction<R>(work: (tx: Tx) => Promise<R>, config?: PgTransactionConfig): Promise<R> },
+  work: (tx: Tx) => PromiseLike<T>,
+  { transaction, ...options }: SyncOptions & { transaction?: PgTransactionConfig | undefined } = {},
+): Promise<T> {
+  // A nested transaction is a savepoint, whose end commits nothing.
+  if ("rollback" in db) throw new TypeError("synced needs the database, got a transaction");
+  const database: Database<Tx> = {
+    transaction: (run) => db.transaction(run, transaction),
+    readCommitted: (run) => db.transaction(run, { isolationLevel: "read committed" }),
+    async query(tx, text, values) {
+      // Postgres.js returns the rows, and node-postgres an object that has them.
+      const result = await tx.execute(sql(text, ...values));
+      return Array.isArray(result) ? result : Object(result).rows;
+    },
+  };
+  return commitAndWait(database, work, options);
 }
 
 /**

@@ -99,7 +99,45 @@ export class TooLarge extends CallFailed {
   override name = "TooLarge";
 }
 
-shareClasses({ Denied, TooMany, InvalidReference, CallFailed, Unavailable, PreconditionFailed, TooLarge });
+/** The transaction of `synced` has committed, but checks may not see its changes. Do not repeat the transaction. */
+export class CommittedNotSynced extends Error {
+  override name = "CommittedNotSynced";
+  /**
+   * `pending`: the timeout has passed, and the changes will still arrive. `refused`: Ringward refused a row, or grants
+   * are withheld. `unknown`: the wait failed, and `cause` says why.
+   */
+  readonly state: "pending" | "refused" | "unknown";
+  /** For the SQL function `ringward_sync.wait`. */
+  readonly receipt: string;
+  readonly #result: unknown;
+
+  constructor(
+    problem: string,
+    state: CommittedNotSynced["state"],
+    details: { result: unknown; receipt: string; cause?: unknown },
+  ) {
+    super(`the transaction has committed, but ${problem}`, details);
+    this.state = state;
+    this.receipt = details.receipt;
+    this.#result = details.result;
+  }
+
+  /** What the transaction's callback returned. It is a getter, so that logging the error does not log rows. */
+  get result(): unknown {
+    return this.#result;
+  }
+}
+
+shareClasses({
+  Denied,
+  TooMany,
+  InvalidReference,
+  CallFailed,
+  Unavailable,
+  PreconditionFailed,
+  TooLarge,
+  CommittedNotSynced,
+});
 
 /** Whether the schema lacks the type or permission of a check, lookup or filter. False if there is no schema. */
 export function isOutsideSchema(error: unknown): boolean {

@@ -2,6 +2,7 @@ export { Client } from "./client.js";
 export {
   CallFailed,
   type Code,
+  CommittedNotSynced,
   Denied,
   InvalidReference,
   isOutsideSchema,

@@ -103,6 +103,11 @@ export interface PageOptions<S extends Schema = Schema> extends CheckOptions<S> 
   cursor?: string | undefined;
 }
 
+export interface SyncOptions {
+  /** How long `synced` waits after the commit. Default 5000; may be Infinity. */
+  timeoutMs?: number | undefined;
+}
+
 export interface WatchOptions extends CallOptions {
   /** The commit to continue after. Without it, the watch starts when the iteration begins. */
   snapToken?: string | undefined;

@@ -1,11 +1,13 @@
 // Restricts Prisma queries on PostgreSQL and SQLite to the rows on which a subject has a permission.
+// Also runs a transaction, and waits until `ringward sync` has delivered its changes.
 
 import { show, withKeys } from "./arguments.js";
 import type { Client } from "./client.js";
 import { type ColumnTest, integerIds, permittedRows, sizeOf, translated, uuidIds } from "./conditions.js";
 import { TooMany } from "./errors.js";
-import type { LookupOptions } from "./options.js";
+import type { LookupOptions, SyncOptions } from "./options.js";
 import type { ColumnName, EntityType, Permission, Schema } from "./schema.js";
+import { commitAndWait, type Database } from "./sync.js";
 import type { Subject } from "./values.js";
 
 // Prisma binds each value, and splits or refuses a query with more than 32 766 or 999 parameters.
@@ -44,6 +46,17 @@ export interface PrismaOptions<S extends Schema = Schema, C extends string = str
 /** Combine it as `{ AND: [where, other] }`. After a spread, another `AND` would replace it. */
 export type Where = { AND: object[] };
 
+/** The options of Prisma's `$transaction`. */
+export interface TransactionOptions {
+  maxWait?: number;
+  timeout?: number;
+  isolationLevel?: "ReadUncommitted" | "ReadCommitted" | "RepeatableRead" | "Serializable";
+}
+
+interface RawQueries {
+  $queryRaw(text: TemplateStringsArray, ...values: unknown[]): PromiseLike<unknown>;
+}
+
 /** Returns a value for `where`. Throws TooMany, also for more values than Prisma can send in one query. */
 export function permitted<S extends Schema, T extends EntityType<S>, C extends ColumnName<S, T> = never>(
   client: Client<S>,
@@ -56,6 +69,25 @@ export function permitted<S extends Schema, T extends EntityType<S>, C extends C
   return Object.assign(whereOf(client, [subject, permission, type], options), {
     "missing await before permitted": true,
   });
+}
+
+/** Runs `work` in a transaction, commits, and returns its result once checks see the changes. Throws CommittedNotSynced. */
+export async function synced<Tx extends RawQueries, T>(
+  prisma: {
+    $connect: unknown;
+    $transaction<R>(work: (tx: Tx) => Promise<R>, options?: TransactionOptions): Promise<R>;
+  },
+  work: (tx: Tx) => PromiseLike<T>,
+  { transaction, ...options }: SyncOptions & { transaction?: TransactionOptions | undefined } = {},
+): Promise<T> {
+  // A nested transaction is a savepoint, whose end commits nothing.
+  if (!prisma.$connect) throw new TypeError("synced needs the PrismaClient, got a transaction");
+  const database: Database<Tx> = {
+    transaction: (run) => prisma.$transaction(run, transaction),
+    readCommitted: (run) => prisma.$transaction(run, { isolationLevel: "ReadCommitted" }),
+    query: async (tx, text, values) => tx.$queryRaw(text, ...values),
+  };
+  return commitAndWait(database, work, options);
 }
 
 async function whereOf<S extends Schema, T extends EntityType<S>>(

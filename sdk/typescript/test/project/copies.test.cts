@@ -3,6 +3,16 @@
 import assert = require("node:assert/strict");
 import test = require("node:test");
 import required = require("ringward-client");
+import pg = require("ringward-client/pg");
+
+test("the required entry point for node-postgres throws the imported error", async () => {
+  const imported = await import("ringward-client");
+  const connection = { query: async () => ({ rows: [{ value: "refused" }] }), on() {}, off() {}, release() {} };
+  const pool = { totalCount: 0, connect: async () => connection };
+  const error = await pg.synced(pool as never, async () => 7).catch((each) => each);
+  assert.ok(error instanceof imported.CommittedNotSynced);
+  assert.equal(error.result, 7);
+});
 
 test("each copy recognizes the errors and values of the other", async () => {
   const imported = await import("ringward-client");
