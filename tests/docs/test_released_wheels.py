@@ -63,9 +63,9 @@ def test_a_release_has_a_wheel_and_an_sdist_of_server_and_client(released):
 
 
 @pytest.mark.parametrize("page", sorted(ROOT.glob("docs/tutorial*.md")), ids=lambda page: page.stem)
-def test_the_packages_of_a_release_run_the_tutorial(page, released_programs, tmp_path):
+def test_the_packages_of_a_release_run_the_tutorial(page, released_programs, tmp_path, database):
     variables = {"PATH": released_programs, "PYTHONPATH": "", "RINGWARD_GRPC_TRANSPORT": "native"}
-    with toolchain_session(tmp_path, variables) as session:
+    with toolchain_session(tmp_path, variables | {"DATABASE": database}) as session:
         session.do(Command("ringward version", f"v{installed_version()}"))
         for step in steps_of(page.read_text("utf-8")):
             session.do(step)
