@@ -458,7 +458,7 @@ sync:
   tables: ""
   # Tenant to write to; empty means t1, or the tenant column of the tables file.
   tenant: ""
-  # Number of workers. Each holds 4 connections to the application's database.
+  # Number of workers. Each holds 5 connections to the application's database.
   replicas: 2
   # Time between two comparisons of Ringward with the tables.
   compareEvery: 10m
