@@ -22,7 +22,7 @@ from uuid import uuid4
 
 import grpc
 
-from ..errors import Unavailable
+from ..errors import CallFailed, Unavailable
 from .journal import JournalEntry, add_entry
 from .tables import Database, Mark, Transaction, add_marks, places, qualified, remove_marks, unqualified
 
@@ -34,6 +34,8 @@ LEASE_S = 60.0
 SHORT_LEASE_S = 4.0
 
 _CLOCK_SKEW_S = 1.0
+# A request that gets one of these answers is not applied later.
+_REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED)
 
 
 class Heartbeat:
@@ -68,6 +70,10 @@ def leased(
         lease.take(entities)
         renewed.add(lease)
         yield lease
+    except CallFailed as error:
+        if error.code in _REFUSALS:
+            lease.in_flight_until = 0.0
+        raise
     finally:
         renewed.discard(lease)
         lease.finish((), ())

@@ -13,14 +13,14 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
 from ..declarations import Declaration, InvalidDeclaration
-from ..rows import Comparison, Difference, Row, comparison
+from ..rows import Comparison, Difference, Row, StoredRows, comparison
 from .delivery import BatchResult, Delivery
 from .missing_rows import bans_of_missing_subjects, entities_of, missing_entities, undeclared_rows
 from .resolution import resolve
@@ -183,10 +183,14 @@ def compare(
     *,
     repair: RepairOptions | None,
     shard: bool,
+    scanned: StoredRows | None = None,
 ) -> Iterator[BatchResult]:
     """Compare, and perhaps repair, the rows of some types. Yield the result of each batch, and add it to the report.
 
     Raises TooManyDeletions and CallFailed.
+
+    Args:
+        scanned: Makes the one read of all rows, which holds no lease and so may be slow.
     """
     if repair and repair.allow_rejected_bans:
         delivery = replace(delivery, withholds_grants=False)
@@ -196,11 +200,12 @@ def compare(
             for declaration in declarations:
                 yield from Selection(declaration).wanted(transaction)
 
-    stored = (
-        _stored_in_shard(delivery, each, report) if shard else Selection(each).stored(delivery.stored)
-        for each in declarations
-    )
-    with comparison(wanted(), delivery.managed(chain.from_iterable(stored))) as candidates:
+    def stored() -> Iterator[Row]:
+        for declaration in declarations:
+            rows = Selection(declaration).stored(scanned or delivery.stored)
+            yield from _in_shard(delivery.database, declaration, rows, report) if shard else rows
+
+    with comparison(wanted(), delivery.managed(stored())) as candidates:
         changes = _changes(delivery, candidates, shard=shard)
         if repair and (reason := _too_many_deletions(changes, repair)):
             if repair.writes_bans_anyway:
@@ -343,10 +348,12 @@ def _changed_meanwhile(delivery: Delivery, candidates: Comparison) -> set[str]:
     return changed
 
 
-def _stored_in_shard(delivery: Delivery, declaration: Declaration, report: Reconciliation) -> Iterator[Row]:
-    """Yield what Ringward has of the entities that have a row in this database."""
-    for rows in batches(Selection(declaration).stored(delivery.stored)):
-        with delivery.database.transaction(is_snapshot=True) as transaction:
+def _in_shard(
+    database: Database, declaration: Declaration, stored: Iterable[Row], report: Reconciliation
+) -> Iterator[Row]:
+    """Yield the stored rows of the entities that have a row in this database."""
+    for rows in batches(stored):
+        with database.transaction(is_snapshot=True) as transaction:
             present = existing(transaction, declaration, {row[1] for row in rows})
         if len(report.unseen) < _MAX_UNSEEN:
             report.unseen |= {f"{row[0]}:{row[1]}" for row in rows if row[1] not in present}

@@ -34,13 +34,15 @@ def write_or_withhold(
     found: Sequence[Difference], faults: Collection[Row], *, stored: StoredRows, repair: Repair
 ) -> Unwritten:
     """Write the differences, which must be in order of entity, except for those that are withheld."""
-    held = {row[:2] for row in faults}
-    failed = dict(repair([each for each in found if each[:2] not in held], splits_entities=False))
-    rest = [each for each in found if each in failed or each[:2] in held]
+    faulty = {row[:2] for row in faults}
+    failed = dict(repair([each for each in found if each[:2] not in faulty], splits_entities=False))
+    rest = [each for each in found if each in failed or each[:2] in faulty]
     if not rest:
         return Unwritten({})
     bans, mixed = stored.bans()
     granting = _members_of(stored) - {*bans, *mixed}
+    # An unknown value is harmless if its attribute can deny nothing.
+    held = {row[:2] for row in faults if row[3] or f"{row[0]}.{row[2]}" not in granting}
     doubted = {(*row[:2], *row[3:5]) for row in faults}
     refused: dict[Difference, str] = {}
 

@@ -79,7 +79,7 @@ def install(places: Sequence[str], tables: str) -> None:
     say_line(f"recording the changes of {', '.join(sorted({each.key.table for each in mapping.watches}))}")
 
 
-@sync.command(cls=ClientCommand, writes=True, short_help="Load the tables, and deliver their changes.")
+@sync.command(cls=ClientCommand, changes=True, short_help="Load the tables, and deliver their changes.")
 @_database_argument
 @_checked_tables
 @click.option("--once", is_flag=True, help="End when everything is compared and delivered.")
@@ -116,6 +116,7 @@ def run(node: NodeClient, places: Sequence[str], tables: str | None, once: bool,
                 except OSError as error:
                     give_up(f"cannot serve metrics on port {given['metrics_port']}: {error.strerror}", code=FAILED)
             stack.enter_context(worker.running())
+            say(f"delivering to {node.address} until stopped", style="dim", is_error=True)
             _wait_for_signal()
 
 
@@ -147,7 +148,7 @@ def status(places: Sequence[str], tables: str | None, max_lag: float, as_json: b
     _conclude(found, [*dict.fromkeys([*problems, *found.failed_repairs])], max_lag_s=max_lag, as_json=as_json)
 
 
-@sync.command(cls=ClientCommand, writes=True, changes="repair", short_help="Compare now, and repair beyond the limits.")
+@sync.command(cls=ClientCommand, changes="repair", short_help="Compare now, and repair beyond the limits.")
 @_database_argument
 @_checked_tables
 @click.option("--repair", is_flag=True, help="Make Ringward equal to the tables.")

@@ -20,11 +20,6 @@ from ringward.tools.sync.selects import select
 INSTALL_STEP = "run `ringward sync install`"
 
 
-def digest_of(text: str) -> str:
-    """Return the digest under which a file is installed."""
-    return digest(text)
-
-
 class SyncTransaction:
     """Implements ``Transaction``."""
 
@@ -79,6 +74,11 @@ class SyncDatabase:
         """See Database."""
         return self.mapping.watches
 
+    @property
+    def file_check(self) -> str:
+        """A statement that fails if another file has been installed."""
+        return f"SELECT {SCHEMA}.expect({literal(digest(self.mapping.file.document.text))})"
+
     def stores(self, declaration: Declaration) -> bool:  # noqa: ARG002 - of the interface
         """Return True, since a file describes one database."""
         return True
@@ -96,8 +96,7 @@ class SyncDatabase:
         only the new file knows.
         """
         connection = self.connections.current
-        check = f"SELECT {SCHEMA}.expect({literal(digest_of(self.mapping.file.document.text))})"
-        with connection.transaction(is_snapshot=is_snapshot, then=check if is_snapshot else ""):
+        with connection.transaction(is_snapshot=is_snapshot, then=self.file_check if is_snapshot else ""):
             yield SyncTransaction(connection, self.tenant)
 
     def sleep(self, seconds: float) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache
 
 from ringward.model.errors import AuthzError
@@ -14,7 +14,6 @@ from ringward.schema.compiler import compile_schema
 from ringward.sdk.declarations import InvalidDeclaration
 from ringward.sdk.operations import Scope
 from ringward.sdk.outbox.delivery import Delivery, marks_of_refused
-from ringward.sdk.outbox.leases import Heartbeat
 from ringward.sdk.outbox.selections import without_rows
 from ringward.sdk.outbox.tables import Mark, batches
 from ringward.sdk.rows import Difference, Row, StoredRows
@@ -108,11 +107,10 @@ class SyncDelivery(Delivery):
         return marks_by_transaction(refused, [each for each in marks if each.entity in refused and is_affected(each)])
 
 
-def delivery_to(tenant: str, *, database: SyncDatabase, node: NodeClient, heartbeat: Heartbeat) -> SyncDelivery:
-    """Return the delivery to a tenant that the tables name, or with an empty one to that of the node's options."""
+def rows_of_tenant(node: NodeClient, tenant: str) -> StoredRows:
+    """Return the rows of a tenant that the tables name, or with an empty one those of the node's options."""
     scope = Scope(node.address, tenant or node.tenant, DEPTH, node.access.timeout_s)
-    stored = StoredRows(scope, node.run, writes_wildcards=True)
-    return SyncDelivery(replace(database, tenant=tenant), stored, heartbeat=heartbeat)
+    return StoredRows(scope, node.run, writes_wildcards=True)
 
 
 def marks_by_transaction(refused: Mapping[str, str], marks: Collection[Mark]) -> Iterator[Mark]:

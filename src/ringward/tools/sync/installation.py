@@ -10,10 +10,10 @@ from typing import NamedTuple
 from ringward.model.errors import InvalidRequest
 from ringward.sdk.outbox.tables import Mark, add_marks
 from ringward.sdk.outbox.triggers import installation as triggers
-from ringward.sdk.outbox.watches import ALL
+from ringward.sdk.outbox.watches import ALL, digest
 from ringward.tools.documents.documents import SourceDocument
 from ringward.tools.sync.connections import SCHEMA, BlockingConnection, Connections, SyncFailed
-from ringward.tools.sync.database import INSTALL_STEP, SyncDatabase, SyncTransaction, digest_of
+from ringward.tools.sync.database import INSTALL_STEP, SyncDatabase, SyncTransaction
 from ringward.tools.sync.file import SyncFile, read_sync_file
 from ringward.tools.sync.mapping import SyncMapping, read_mapping
 
@@ -169,7 +169,7 @@ def install(connections: Connections, file: SyncFile) -> SyncMapping:
         triggers.install(database, transaction)
         if problem := triggers.audit(database, transaction).text:
             raise SyncFailed(problem)
-        connection.fetch(_SAVE, file.document.place, file.document.text, digest_of(file.document.text))
+        connection.fetch(_SAVE, file.document.place, file.document.text, digest(file.document.text))
         # A migration may have changed values without firing a trigger.
         add_marks(transaction, [Mark(COMPARISON, time.time())])
     return mapping

@@ -114,17 +114,19 @@ class _FileResolver:
         """Return the text around the key in the ids of a type, as the templates have it."""
         used = [(entry, each) for entry in self._file.tables for each in entry.templates]
         patterns = [each.entity for _, each in used if each.parts.entity_type == kind]
-        subjects = [(entry, each.filled) for entry, each in used if each.parts.subject_type == kind]
+        subjects = [(entry, each) for entry, each in used if each.parts.subject_type == kind and each.filled.column]
         # Another column may hold ids of a second form, such as those of service accounts.
-        keys = [each for entry, each in subjects if each.column and self._refers_to(table, entry, each.column)]
-        found = {(each.prefix, each.suffix) for each in patterns or keys or [p for _, p in subjects if p.column]}
+        keys = [each.filled for entry, each in subjects if self._refers_to(table, entry, each)]
+        found = {(each.prefix, each.suffix) for each in patterns or keys or [one.filled for _, one in subjects]}
         if len(found) > 1 or not all(each.column for each in patterns):
             raise InvalidRequest(f"the templates must give each {kind} an id of the same form, with a column in it")
         return found.pop() if found else ("", "")
 
-    def _refers_to(self, target: CatalogTable, entry: TableEntry, name: str) -> bool:
+    def _refers_to(self, target: CatalogTable, entry: TableEntry, template: SyncTemplate) -> bool:
         with _at(entry.place):
-            return target.id in self._table(entry.table).column(name).references
+            table = self._table(entry.table)
+        with _at(template.place):
+            return target.id in table.column(template.filled.column or "").references
 
     def _sources(self, entry: TableEntry, template: SyncTemplate, rows: TableRows) -> Iterator[Source]:
         table = rows.table

@@ -54,13 +54,13 @@ class WorkerState:
         for name, explanation, read in figures:
             gauge(name, explanation).set_function(partial(self._figure, read))
 
-    def report(self, source: str, problems: Sequence[str], *, is_logged: bool = False) -> bool:
+    def report(self, source: str, problems: Sequence[str]) -> bool:
         """Replace the problems that a source has found, and return whether any is new. New ones are logged."""
         known = {*self.problems()}
         had_any = bool(self._problems.get(source))
         self._problems[source] = problems
         new = [each for each in problems if each not in known]
-        for problem in () if is_logged else new:
+        for problem in new:
             _log.error(problem)
         if had_any and not self.problems():
             _log.info("no problem is left")

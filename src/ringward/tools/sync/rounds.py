@@ -6,11 +6,12 @@ import logging
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 
 import grpc
 
+from ringward.sdk.declarations import Declaration
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
 from ringward.sdk.outbox.leases import Heartbeat
@@ -19,7 +20,7 @@ from ringward.sdk.outbox.watches import UNPLACED, parts_of
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.sync.connections import SCHEMA, StatementFailed
 from ringward.tools.sync.database import SyncDatabase, SyncTransaction
-from ringward.tools.sync.delivery import SyncDelivery, delivery_to, marks_by_transaction
+from ringward.tools.sync.delivery import SyncDelivery, marks_by_transaction, rows_of_tenant
 from ringward.tools.sync.installation import OTHER_FILE
 from ringward.tools.sync.selects import tenants_by_id
 
@@ -27,6 +28,7 @@ _log = logging.getLogger(__name__)
 
 _MARKS_FOR_TENANTS = 4 * BATCH_SIZE  # each tenant costs calls of its own, so a round takes more marks
 _RETRY_TYPE_S = 1.0
+_REPORT_TYPE_S = 5.0
 _MAX_RETRY_TENANT_S = 60.0
 _OF_TENANT = (
     grpc.StatusCode.FAILED_PRECONDITION,
@@ -43,27 +45,33 @@ class SyncTarget:
 
     Attributes:
         database: Replaced when the tables or the installed file change.
-        unreadable: The types whose tables could not be read, each with the time and the reason.
         reached: The tenant of the last delivery that succeeded.
     """
 
     database: SyncDatabase
     node: NodeClient
     heartbeat: Heartbeat
-    unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
     reached: str | None = None
+    # The types whose tables could not be read, each with the time and the reason.
+    _unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
     _recorded: set[str] = field(default_factory=set)
 
     def delivery(self, tenant: str) -> SyncDelivery:
-        """Return the delivery to a tenant, as ``delivery_to`` does."""
-        return delivery_to(tenant, database=self.database, node=self.node, heartbeat=self.heartbeat)
+        """Return the delivery to a tenant, which is empty unless the tables name it."""
+        stored = rows_of_tenant(self.node, tenant)
+        return SyncDelivery(replace(self.database, tenant=tenant), stored, heartbeat=self.heartbeat)
+
+    def unreadable_types(self) -> list[str]:
+        """Return why the changes of some types are not delivered. Another worker may have delivered older ones."""
+        recent = time.monotonic() - _REPORT_TYPE_S
+        return [reason for since, reason in self._unreadable.copy().values() if since > recent]
 
     def due_marks(self, *, wait_s: float) -> list[str]:
         """Return the names of some marks that are due and not being delivered, as soon as there are any."""
         database = self.database
         most = _MARKS_FOR_TENANTS if database.mapping.file.has_tenants else BATCH_SIZE
         now = time.monotonic()
-        skipped = [kind for kind, (since, _) in self.unreadable.copy().items() if now < since + _RETRY_TYPE_S]
+        skipped = [kind for kind, (since, _) in self._unreadable.copy().items() if now < since + _RETRY_TYPE_S]
         with database.transaction() as transaction:
             return [each for (each,) in transaction.execute(f"SELECT {SCHEMA}.due(?, ?, ?)", [most, skipped, wait_s])]
 
@@ -81,10 +89,14 @@ class SyncTarget:
             by_tenant[tenant].add(entity)
         return sum(self._deliver(tenant, part) for tenant, each in by_tenant.items() for part in batches(sorted(each)))
 
-    def record_tenant(self, tenant: str) -> None:
-        """Record that a tenant has been reached, so that it is compared even if the tables no longer name it."""
+    def record_tenant(self, tenant: str, *, is_forced: bool = False) -> None:
+        """Record that a tenant has been reached, so that it is compared even if the tables no longer name it.
+
+        Args:
+            is_forced: Record it although this process has done so before, since a comparison may have removed it.
+        """
         self.reached = tenant
-        if tenant and tenant not in self._recorded:
+        if tenant and (is_forced or tenant not in self._recorded):
             with self.database.transaction() as transaction:
                 transaction.execute("INSERT INTO ringward_tenants VALUES (?) ON CONFLICT DO NOTHING", [tenant])
             self._recorded.add(tenant)
@@ -100,8 +112,6 @@ class SyncTarget:
         try:
             result = delivery.deliver_batch(entities) if entities else None
         except StatementFailed as error:
-            if error.sqlstate == OTHER_FILE:
-                raise
             if len(by_type) > 1:
                 return sum(self._deliver(tenant, each) for each in by_type.values())
             self._skip(next(iter(by_type)), error)
@@ -112,17 +122,16 @@ class SyncTarget:
             self._refuse(delivery, entities, str(error))
             return 0
         for kind in by_type:
-            self.unreadable.pop(kind, None)
+            self._unreadable.pop(kind, None)
         if result is None or not result.marked:
             return 0
         self.record_tenant(tenant)
         return len(result.differences)
 
     def _skip(self, kind: str, error: StatementFailed) -> None:
-        reason = f"the changes of {kind} are not delivered: {error.cause}"
-        if self.unreadable.get(kind, (0, ""))[1] != reason:
-            _log.error(reason)
-        self.unreadable[kind] = time.monotonic(), reason
+        if error.sqlstate == OTHER_FILE:
+            raise error
+        self._unreadable[kind] = time.monotonic(), f"the changes of {kind} are not delivered: {error.cause}"
 
     def _drop(self, delivery: SyncDelivery, entities: Collection[str]) -> int:
         with delivery.database.transaction(is_snapshot=True) as transaction:
@@ -146,9 +155,11 @@ class SyncTarget:
         placed: list[str] = []
         for kind, same in groupby(sorted(names), lambda each: parts_of(each)[0]):
             try:
-                with self.database.transaction() as transaction:
+                database = self.database
+                with database.transaction() as transaction:
+                    transaction.execute(database.file_check)
                     taken = [mark for part in batches(same) for mark in tables.take_marks(transaction, part)]
-                    marks = [*self._placed(transaction, kind, taken)]
+                    marks = [*_placed(transaction, database.declarations.get(kind), taken)]
                     tables.add_marks(transaction, marks)
             except StatementFailed as error:
                 self._skip(kind, error)
@@ -156,24 +167,6 @@ class SyncTarget:
                 placed += (each.entity for each in marks)
         # The deletion of a shared row concerns every tenant. Such marks take their turns in later rounds.
         return placed[:_MARKS_FOR_TENANTS]
-
-    def _placed(self, transaction: SyncTransaction, kind: str, marks: Collection[Mark]) -> Iterator[Mark]:
-        """Yield the marks with their tenants.
-
-        If an entity has left a tenant, the trigger of its own table has marked it there.
-        """
-        declaration = self.database.declarations.get(kind)
-        found: Mapping[str, str] = {}
-        everywhere: Iterable[str] = ()
-        if declaration and declaration.table and declaration.table.tenant:
-            ids = {parts_of(each.entity)[2] for each in marks}
-            found = tenants_by_id(transaction.connection, declaration.table, declaration.key, ids)
-        else:
-            everywhere = recorded_tenants(transaction)
-        for mark in marks:
-            name = parts_of(mark.entity)[2]
-            for tenant in [found[name]] if name in found else everywhere:
-                yield mark._replace(entity=qualified(f"{kind}:{name}", tenant))
 
 
 def recorded_tenants(transaction: SyncTransaction) -> list[str]:
@@ -193,3 +186,21 @@ def split_name(name: str, *, has_tenants: bool) -> tuple[str, str]:
     kind, _, rest = name.partition(":")
     tenant, _, key = rest.partition("/")
     return tenant, f"{kind}:{key}"
+
+
+def _placed(transaction: SyncTransaction, declaration: Declaration | None, marks: Collection[Mark]) -> Iterator[Mark]:
+    """Yield the marks with their tenants.
+
+    If an entity has left a tenant, the trigger of its own table has marked it there.
+    """
+    found: Mapping[str, str] = {}
+    everywhere: Iterable[str] = ()
+    if declaration and declaration.table and declaration.table.tenant:
+        ids = {parts_of(each.entity)[2] for each in marks}
+        found = tenants_by_id(transaction.connection, declaration.table, declaration.key, ids)
+    else:
+        everywhere = recorded_tenants(transaction)
+    for mark in marks:
+        kind, _, name = parts_of(mark.entity)
+        for tenant in [found[name]] if name in found else everywhere:
+            yield mark._replace(entity=qualified(f"{kind}:{name}", tenant))

@@ -15,7 +15,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from functools import partial
 from math import inf
 
@@ -27,7 +26,6 @@ from ringward.sdk.outbox.leases import Heartbeat, leased
 from ringward.sdk.outbox.reconciliation import RepairOptions
 from ringward.sdk.outbox.tables import Mark, add_marks
 from ringward.tools.client.connection import NodeClient
-from ringward.tools.client.pace import JobPace
 from ringward.tools.sync.comparison import compare_tables, least_pause_s
 from ringward.tools.sync.connections import StatementFailed, SyncFailed
 from ringward.tools.sync.database import SyncDatabase
@@ -90,14 +88,16 @@ class SyncWorker:
 
     def run_once(self) -> None:
         """Deliver what is due, compare, and return. Raises CallFailed and SyncFailed."""
-        for is_last in (False, True):
-            while names := self._target.due_marks(wait_s=0):
-                self._target.deliver(names)
-                if self._target.unreadable:
-                    raise SyncFailed("; ".join(reason for _, reason in self._target.unreadable.values()))
-            if not is_last:
-                self._run_comparison(self._target, is_first=True)
-                self._verify_deliveries()
+        self._deliver_due()
+        self._run_comparison(is_first=self._is_comparison_due()[1])
+        self._verify_deliveries()
+        self._deliver_due()
+
+    def _deliver_due(self) -> None:
+        while names := self._target.due_marks(wait_s=0):
+            self._target.deliver(names)
+            if reasons := self._target.unreadable_types():
+                raise SyncFailed("; ".join(reasons))
 
     def _repeat(self, name: str, step: Callable[[], float], stop: threading.Event) -> None:
         """Run a step again and again, with the pause that it returns."""
@@ -148,9 +148,7 @@ class SyncWorker:
                 # Ask again: another worker may just have finished.
                 is_due, is_first = self._is_comparison_due()
                 if lease.entities and is_due:
-                    # The first load has priority, since nothing is right without it.
-                    node = target.node.paced(JobPace(is_marked=not is_first))
-                    self._run_comparison(replace(target, node=node), is_first=is_first)
+                    self._run_comparison(is_first=is_first)
         return _WAIT_S
 
     def _is_comparison_due(self) -> tuple[bool, bool]:
@@ -164,18 +162,18 @@ class SyncWorker:
                 " FROM ringward_installation"
             )
         now = time.time()
+        # After a failure, the mark that it has left decides.
         is_due = now >= (compared_at or -inf) + interval_s if due_at is None else now >= due_at
         return is_due, compared_at is None
 
-    def _run_comparison(self, target: SyncTarget, *, is_first: bool) -> None:
+    def _run_comparison(self, *, is_first: bool) -> None:
         began = time.monotonic()
-        outcome = compare_tables(target, repair=WORKER_REPAIR, shard=self._shard)
+        outcome = compare_tables(self._target, repair=WORKER_REPAIR, shard=self._shard, gives_way=not is_first)
         self._comparison_s = time.monotonic() - began
-        self._target.reached = target.reached if self._target.reached is None else self._target.reached
         report = outcome.report
         self._state.changes.inc(report.differences)
-        if is_first and not outcome.failures:
-            _log.info(f"compared {report.compared} relationships and attributes, and changed {report.differences}")
+        if is_first and report.compared:
+            _log.info(f"loaded the tables, which produce {report.compared} relationships and attributes")
         elif outcome.drift:
             self._state.drift.inc(outcome.drift)
             _log.warning(f"repaired {outcome.drift} differences that no change explains, such as {outcome.examples[0]}")
@@ -188,7 +186,7 @@ class SyncWorker:
         status = read_status(self._target.database.connections)
         self._state.status = status
         self._state.report("repairs", status.failed_repairs)
-        self._state.report("types", [reason for _, reason in self._target.unreadable.copy().values()], is_logged=True)
+        self._state.report("types", self._target.unreadable_types())
         # Counting a large backlog takes long.
         pause_s = max(_WAIT_S, min(time.monotonic() - began, AUDIT_INTERVAL_S))
         self._verify_deliveries()
@@ -202,7 +200,6 @@ class SyncWorker:
             claim_tenant(database, target.node.tenant)
             if database.mapping.file.document.text != target.database.mapping.file.document.text:
                 _log.info("following the file that has been installed")
-                target.unreadable.clear()
             target.database = database
             problems = trigger_problems(database)
             self._lacks_triggers = bool(problems)

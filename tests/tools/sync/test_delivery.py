@@ -1,0 +1,213 @@
+"""Committed changes arrive through the triggers alone, and rows that can't be delivered allow nobody."""
+
+from datetime import UTC, datetime
+
+import pytest
+
+from ringward.sdk import rows
+from ringward_client import Everyone, Relationship
+from tests.tools.sync.application import ANN, FILE, SCHEMA, TABLES, share
+
+pytestmark = pytest.mark.slow
+
+BOB = "document:1#viewer@user:bob"
+Y2100, Y2101, Y2102, Y2103 = (datetime(year, 1, 1, tzinfo=UTC).timestamp() for year in range(2100, 2104))
+
+
+def test_updates_cascades_and_truncate_arrive_and_a_rollback_does_not(app):
+    assert app.change(share("bob"), share("cy", "INVITED"), 'UPDATE "Document" SET "isPublic" = true') == "visible"
+    assert app.stored() == {ANN, BOB, "document:1$public=True"}
+    app.sql(f"BEGIN; {share('eve')}; ROLLBACK")
+    app.change('UPDATE "Document" SET id = 2, "isPublic" = NULL', """UPDATE "User" SET id = 'anne'""")
+    assert app.stored() == {"document:2#owner@user:anne", "document:2#viewer@user:bob"}
+    app.change('UPDATE "Share" SET "revokedAt" = now()')
+    assert app.stored() == {"document:2#owner@user:anne"}
+    assert app.change('TRUNCATE "User" CASCADE') == "visible"
+    assert app.stored() == set()
+
+
+def test_a_change_of_another_column_leaves_no_mark(app):
+    assert app.wait(app.commit("""UPDATE "Document" SET title = 'x'""")) == "visible"
+
+
+@pytest.mark.parametrize("bad_row", [share("eve", "MUTED"), share("eve ", "BANNED"), share("*", "BANNED")])
+def test_a_row_that_may_be_a_ban_withholds_grants_but_no_revocation_or_ban(app, bad_row):
+    app.change(share("bob"), share("old", "BANNED"), 'INSERT INTO "Document" (id) VALUES (2)')
+    assert (
+        app.change(bad_row, 'UPDATE "Document" SET "isPublic" = true', share("cy"), share("cy", document=2))
+        == "refused"
+    )
+    assert (app.allows("eve"), app.allows("cy"), app.allows("eve", 2)) == (False, False, True)
+    assert app.change("""DELETE FROM "Share" WHERE "userId" = 'old'""") == "refused"
+    assert app.change("""DELETE FROM "Share" WHERE "userId" = 'bob'""") == "visible"
+    assert app.change(share("ann", "BANNED")) == "visible"
+    held = {ANN, "document:1#banned@user:old", "document:1#banned@user:ann"}
+    assert {each for each in app.stored() if each.startswith("document:1")} == held
+    (refused,) = app.status()["refused"]
+    assert (refused["entity"], "withheld" in refused["reason"]) == ("document:1", True)
+    assert app.change("""DELETE FROM "Share" WHERE "userId" IN ('eve', 'eve ', '*')""") == "visible"
+    assert (app.allows("cy"), app.allows("old"), app.status()["refused"]) == (True, True, [])
+
+
+def test_a_role_that_becomes_unknown_loses_its_grant_and_keeps_its_ban(app):
+    app.change(share("bob"), share("eve", "BANNED"))
+    assert app.change("""UPDATE "Share" SET role = 'MUTED'""") == "refused"
+    assert app.stored() == {ANN, "document:1#banned@user:eve"}
+
+
+def test_a_refused_grant_withholds_nothing(app):
+    assert app.change(share("a b"), share("bob")) == "refused"
+    assert app.stored() == {ANN, BOB}
+
+
+def test_a_ban_that_the_schema_has_lost_withholds_grants(app):
+    app.client.write_schema(SCHEMA.replace("banned", "barred"))
+    assert app.change(share("eve", "BANNED"), share("eve")) == "refused"
+    assert app.stored() == {ANN}
+
+
+def test_a_refused_ban_withholds_grants_that_need_several_requests(app, monkeypatch):
+    monkeypatch.setattr(rows, "_CHANGES_PER_CALL", 3)
+    assert app.change(*(share(f"u{number}") for number in range(7)), share("z z", "BANNED")) == "refused"
+    assert app.stored() == {ANN}
+    app.change("""DELETE FROM "Share" WHERE role = 'BANNED'""")
+    assert len(app.stored()) == 8
+
+
+def test_a_member_of_a_team_that_can_be_banned_is_removed_in_spite_of_an_unknown_role(empty):
+    file = """tables: [{table: m, roles: {A: member}, rows: "team:{team}#{role}@user:{person}"}]"""
+    schema = SCHEMA.replace("relation blocked @user", "relation blocked @team#member")
+    empty.set_up(file, tables="CREATE TABLE m (team int, person text, role text)", schema=schema)
+    empty.change("INSERT INTO m VALUES (1, 'ann', 'A'), (1, 'bob', 'A')")
+    empty.change("UPDATE m SET role = 'B' WHERE person = 'ann'", "UPDATE m SET person = 'cy' WHERE person = 'bob'")
+    assert empty.stored() == {"team:1#member@user:ann"}
+
+
+def test_deleting_a_row_removes_undeclared_grants_and_keeps_undeclared_bans(app):
+    bans = {"document:1#blocked@user:eve", "document:1#banned@team:7", "document:9#blocked@user:ann"}
+    app.client.write(*bans, "document:1#guest@user:cy", "document:9#guest@user:ann")
+    assert (
+        app.change('DELETE FROM "Document"', 'INSERT INTO "Document" (id) VALUES (1)', 'DELETE FROM "User"')
+        == "visible"
+    )
+    assert app.stored() == bans
+    app.command("reconcile", "--repair", "--allow-mass-deletion")
+    assert app.stored() == bans
+
+
+def test_an_undeclared_ban_is_kept_during_its_rename(app):
+    app.client.write("document:1#blocked@user:eve")
+    app.change(share("bob"), share("cy", "BANNED"))
+    renamed = SCHEMA.replace("or blocked", "or locked").replace("blocked @user", "locked @user renamed from blocked")
+    app.client.write_schema(
+        renamed.replace("(banned", "(barred").replace("banned @user @team", "barred @user @team renamed from banned")
+    )
+    assert app.change(share("dee", "BANNED")) == "visible"
+    app.command("reconcile")
+    app.change('DELETE FROM "Document"')
+    assert app.stored() == {"document:1#blocked@user:eve", "document:1#locked@user:eve"}
+
+
+def test_periods_are_merged_and_one_after_a_gap_is_scheduled(app):
+    app.sql("SET TimeZone = 'Asia/Tokyo'")  # a time without a zone is UTC all the same
+    app.change(share("bob", starts="'2000-01-01Z'", ends="'2100-01-01 00:00:00.7'"), share("old", ends="'2001-01-01'"))
+    assert app.periods() == {ANN: (None, None), BOB: (None, Y2100)}
+    app.change(
+        share("bob", starts="'2100-01-01Z'", ends="'2101-01-01'"),
+        share("bob", starts="'2102-01-01Z'", ends="'infinity'"),
+    )
+    assert app.periods()[BOB] == (None, Y2101)
+    assert app.sql("SELECT due_at FROM ringward_sync.ringward_outbox WHERE entity = 'document:1'") == [(Y2101,)]
+    with app.unrecorded():  # as if the time had come
+        app.sql("""DELETE FROM "Share" WHERE "endsAt" < '2102-01-01'""")
+    app.make_due()
+    app.deliver()
+    assert (app.periods()[BOB], app.allows("bob")) == ((Y2102, None), False)
+    assert "0 differing" in app.command("reconcile")
+
+
+def test_while_grants_are_withheld_a_period_only_restricts_more(app):
+    times = {"starts": "'2101-01-01Z'", "ends": "'2103-01-01'"}
+    app.change(share("bob", **times), share("cy", "BANNED", **times))
+    app.change(share("eve", "MUTED"), """UPDATE "Share" SET "startsAt" = '2100-01-01Z', "endsAt" = '2102-01-01'""")
+    assert (app.periods()[BOB], app.periods()["document:1#banned@user:cy"]) == ((Y2101, Y2102), (Y2100, Y2103))
+
+
+def test_wildcards_prefixes_constants_and_types_without_a_table(empty):
+    file = """
+entities: {document: other.docs.id, user: people.id}
+tables:
+  - table: other.docs
+    where: {state: [open, "it's"], hidden: {not: true}}
+    rows: ["document:d-{id}-x#viewer@user:*", "document:d-{id}-x$public|true"]
+  - table: people
+    where: {since: {not: null}}
+    rows: ["team:staff#member@user:p-{id}", "team:{dept}#member@user:p-{id}"]
+"""
+    person = "00000000-0000-0000-0000-00000000000a"
+    tables = """CREATE SCHEMA other; CREATE TABLE other.docs (id bigint PRIMARY KEY, state varchar(9), hidden boolean);
+        CREATE DOMAIN key AS uuid; CREATE TABLE people (id key PRIMARY KEY, dept char(2), since date)"""
+    empty.set_up(file, tables=tables)
+    others = {"document:9#viewer@user:*", "team:staff#member@user:robot"}
+    empty.client.write("team:staff#member@user:robot", f"document:9#guest@user:p-{person}")
+    empty.client.write(Relationship("document:9", "viewer", Everyone("user")))
+    empty.change(
+        "INSERT INTO other.docs VALUES (1, 'it''s', NULL), (2, 'open', true), (3, 'closed', false)",
+        f"INSERT INTO people VALUES ('{person}', 'qa', '2020-01-01')",
+    )
+    assert empty.stored() - others == {
+        "document:d-1-x#viewer@user:*",
+        "document:d-1-x$public=True",
+        f"team:staff#member@user:p-{person}",
+        f"team:qa#member@user:p-{person}",
+        f"document:9#guest@user:p-{person}",
+    }
+    empty.command("reconcile")
+    empty.change("TRUNCATE other.docs, people")
+    assert empty.stored() == others
+
+
+def test_attributes_of_each_kind_agree_with_their_stored_form(empty):
+    kinds = {
+        "a": "integer",
+        "b": "double",
+        "c": "string",
+        "d": "string[]",
+        "e": "double[]",
+        "f": "double",
+        "g": "string",
+    }
+    schema = f"entity thing {{ {' '.join(f'attribute {name} {kind}' for name, kind in kinds.items())} }}"
+    templates = [f"thing:{{id}}${name}|{'double:' * (name == 'f')}{{{name}}}" for name in kinds]
+    tables = "CREATE TABLE t (id int, a int8, b numeric, c text, d text[], e real[], f int, g timestamptz)"
+    empty.set_up(f"tables: [{{table: t, rows: {templates}}}]", tables=tables, schema=schema)
+    empty.change("INSERT INTO t VALUES (1, 2000000001, 2, '', '{\"x,y\",z}', '{0.1,1}', 3, '2020-01-01 01:00+01')")
+    values = {each.name: each.value for each in empty.client.attributes("thing")}
+    assert [values[name] for name in "abcfg"] == [2000000001, 2.0, "", 3.0, "2020-01-01T00:00:00+00:00"]
+    assert ([*values["d"]], [*values["e"]]) == (["x,y", "z"], [0.1, 1.0])
+    assert "0 missing, 0 extra, 0 differing" in empty.command("reconcile")
+    assert empty.change("INSERT INTO t (id, a) VALUES (1, 5)", "UPDATE t SET d = '{NULL}' WHERE a > 5") == "refused"
+    assert {each.name: each.value for each in empty.client.attributes("thing")} == values
+
+
+def test_a_type_whose_table_cannot_be_read_delays_no_other(empty):
+    file = FILE + '  - {table: m, rows: "team:{team}#member@user:{person}"}'
+    empty.set_up(file, tables=f"{TABLES}; CREATE TABLE m (team int, person text)")
+    with empty.target() as target:
+        empty.sql("ALTER TABLE m RENAME person TO member")
+        receipt = empty.commit("INSERT INTO m VALUES (1, 'ann')", 'INSERT INTO "Document" VALUES (1)', share("bob"))
+        target.deliver(target.due_marks(wait_s=0))
+        assert target.unreadable_types() == ["the changes of team are not delivered: column t.person does not exist"]
+        assert (empty.stored(), empty.wait(receipt)) == ({BOB}, "pending")
+    empty.install(file.replace("{person}", "{member}"))
+    empty.deliver()
+    assert empty.stored() == {BOB, "team:1#member@user:ann"}
+
+
+def test_a_new_change_does_not_wait_for_a_backlog(app):
+    app.change(share("bob"))
+    app.commit('INSERT INTO "Document" (id, "isPublic") SELECT n, false FROM generate_series(2, 1200) AS n')
+    receipt = app.commit('DELETE FROM "Share"')
+    with app.target() as target:
+        target.deliver(target.due_marks(wait_s=0))
+    assert (app.wait(receipt), app.allows("bob"), app.status()["undelivered"] > 0) == ("visible", False, True)
