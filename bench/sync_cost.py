@@ -61,7 +61,7 @@ _BACKLOGS = {
     "a new owner for each document": "UPDATE documents SET owner = 'x' || id % 991",
     "all shares for one document": "INSERT INTO shares SELECT 1, 'y' || id, 'VIEWER' FROM documents",
 }
-_LEASES = "SELECT FROM ringward_sync.ringward_leases WHERE entity LIKE 'document:%'"
+_LEASES = "SELECT FROM ringward_sync.ringward_leases WHERE entity ~ '^document:(.*/)?1$'"
 _PATIENCE_S = 600
 
 
@@ -93,7 +93,7 @@ class _SyncBench:
                 print(f"{name}: {rows / await self._wait_s(receipt):.0f} changes a second")
             async with self._worker():
                 await self._until_compared()
-                await self._commit("DELETE FROM shares WHERE person LIKE 'y%' AND person < 'y15'")
+                await self._commit("UPDATE documents SET public = true WHERE id <= 400")
                 while not await self._connection.fetch(_LEASES):  # noqa: ASYNC110 - another process takes them
                     await asyncio.sleep(0.001)
                 worker.kill()

@@ -92,7 +92,8 @@ def test_the_address_of_another_programs_database_may_have_a_search_path(monkeyp
     monkeypatch.setattr("ringward.config.postgres_warnings._log.warning", warnings.append)
     assert foreign_uri("postgres://h/d?search_path=app") == "postgres://h/d?search_path=app"
     assert warnings == []
-    foreign_uri("postgres://h/d?schema=app&dbname=other&connect_timeout=1")
+    assert foreign_uri("postgres://h/d?schema=App") == "postgres://h/d?search_path=%22App%22"
+    foreign_uri("postgres://h/d?schema=public&dbname=other&connect_timeout=1")
     for name, warning in zip(("schema", "dbname", "connect_timeout"), warnings, strict=True):
         assert name in warning
 

@@ -35,8 +35,9 @@ class Exported(NamedTuple):
 
 
 def documented() -> Mapping[str, Described]:
-    """Every metric of the document, by name; fails if one is there twice."""
+    """Every metric of a node in the document, by name; fails if one is there twice."""
     rows = [row for line in DOCUMENT.read_text().splitlines() if (row := _ROW.match(line))]
+    rows = [row for row in rows if not row["name"].startswith("ringward_sync_")]  # those are a worker's
     found = [Described(row["name"], _kind(row), frozenset(re.findall(r"\w+", row["labels"]))) for row in rows]
     assert len({metric.name for metric in found}) == len(found) > 0
     return {metric.name: metric for metric in found}

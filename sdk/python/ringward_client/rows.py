@@ -251,6 +251,16 @@ class StoredRows:
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
         return self._run(retried(call, read_policy)).schema
 
+    def members(self) -> set[str]:
+        """Return the relations and attributes of the newest schema, as ``type.name``; none if there is no schema."""
+        try:
+            definitions = self.schema().entity_definitions.values()
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.NOT_FOUND:
+                raise
+            return set()
+        return {f"{each.name}.{name}" for each in definitions for name in (*each.relations, *each.attributes)}
+
     def schema_text(self) -> str:
         """Return the text of the newest schema; empty if there is none."""
         call = self._call("/ringward.v1.Backup/ListSchemas", "ringward.v1.BackupListSchemas", page_size=1)

@@ -47,7 +47,7 @@ class PostgresUri:
             ValueError: The address is invalid. The message says what is accepted, and quotes no value.
         """
         parts = _parts_of_keywords(text) if _KEYWORDS.match(text) else _parts_of_url(text)
-        options = _read_options(parts.options)
+        options = _read_options([*map(_with_search_path, parts.options)] if is_foreign else parts.options)
         layers = _layers_of(parts.options)
         replaced = dict(protecting_options(layers))
         if not is_foreign:
@@ -372,6 +372,17 @@ def _layers_of(options: Sequence[tuple[str, str]]) -> LayeredOptions:
         return LayeredOptions.of(f"postgres://?{urlencode(options)}")
     except Misconfigured as error:
         raise ValueError(str(error)) from error
+
+
+def _with_search_path(option: tuple[str, str]) -> tuple[str, str]:
+    """Return the search path for Prisma's option ``schema``, and any other option as it is.
+
+    Its usual value ``public`` needs none, and a pooler would refuse one.
+    """
+    name, value = option
+    if name != "schema" or value == "public":
+        return option
+    return "search_path", '"{}"'.format(value.replace('"', '""'))
 
 
 def _refuse_search_path(layers: LayeredOptions) -> None:

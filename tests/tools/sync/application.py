@@ -100,9 +100,9 @@ class Application:
         self.client.write_schema(schema)
         self.install(file)
 
-    def install(self, file=FILE, *, code=0):
+    def install(self, file=FILE, *words, code=0):
         self.file.write_text(file)
-        return self.command("install", "--tables", str(self.file), code=code)
+        return self.command("install", "--tables", str(self.file), *words, code=code)
 
     def command(self, name, *words, code=0):
         """Run a command of ``ringward sync``, and return its output."""

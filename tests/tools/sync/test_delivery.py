@@ -74,13 +74,13 @@ def test_a_refused_ban_withholds_grants_that_need_several_requests(app, monkeypa
     assert len(app.stored()) == 8
 
 
-def test_a_member_of_a_team_that_can_be_banned_is_removed_in_spite_of_an_unknown_role(empty):
+def test_the_members_of_a_team_that_can_be_banned_change_in_spite_of_an_unknown_role(empty):
     file = """tables: [{table: m, roles: {A: member}, rows: "team:{team}#{role}@user:{person}"}]"""
     schema = SCHEMA.replace("relation blocked @user", "relation blocked @team#member")
     empty.set_up(file, tables="CREATE TABLE m (team int, person text, role text)", schema=schema)
     empty.change("INSERT INTO m VALUES (1, 'ann', 'A'), (1, 'bob', 'A')")
     empty.change("UPDATE m SET role = 'B' WHERE person = 'ann'", "UPDATE m SET person = 'cy' WHERE person = 'bob'")
-    assert empty.stored() == {"team:1#member@user:ann"}
+    assert empty.stored() == {"team:1#member@user:ann", "team:1#member@user:cy"}
 
 
 def test_deleting_a_row_removes_undeclared_grants_and_keeps_undeclared_bans(app):
@@ -211,3 +211,47 @@ def test_a_new_change_does_not_wait_for_a_backlog(app):
     with app.target() as target:
         target.deliver(target.due_marks(wait_s=0))
     assert (app.wait(receipt), app.allows("bob"), app.status()["undelivered"] > 0) == ("visible", False, True)
+
+
+def test_a_move_between_folders_keeps_their_bans_while_grants_are_withheld(empty):
+    schema = SCHEMA.replace("or blocked)", "or parent.banned)").replace("or guest", "or parent.viewer")
+    file = FILE.replace('{isPublic}"', '{isPublic}", "document:{id}#parent@document:{org}"')
+    empty.set_up(file, schema=schema.replace("relation guest @user", "relation parent @document"))
+    bans = (share("eve", "BANNED", document=each) for each in (2, 3))
+    empty.change("""INSERT INTO "Document" (id, org) VALUES (1, '2'), (2, NULL), (3, NULL)""", *bans, share("eve"))
+    empty.change(share("bob", "MUTED"))
+    assert empty.change("""UPDATE "Document" SET org = '3' WHERE id = 1""") == "visible"
+    assert ("document:1#parent@document:3" in empty.stored(), empty.allows("eve")) == (True, False)
+
+
+@pytest.mark.parametrize("old", ["viewer", "banned"])
+def test_a_name_that_a_finished_rename_has_dropped_delays_no_other_revocation(app, old):
+    app.change(share("bob"), share("eve", "BANNED"))
+    renamed = SCHEMA.replace(old, "other")
+    (line,) = (each for each in renamed.splitlines() if "relation other" in each)
+    app.client.write_schema(renamed.replace(line, f"{line} renamed from {old}"))
+    app.client.write_schema(renamed)
+    assert app.change('DELETE FROM "Share"', 'UPDATE "Document" SET "ownerId" = NULL') == "refused"
+    assert not app.allows("ann")
+    app.client.write(ANN)
+    app.make_due()  # the retry reads all relations of the entity
+    app.deliver()
+    assert not app.allows("ann")
+    app.install(FILE.replace(f": {old}", ": other"), "--abandon")
+    app.make_due()
+    app.deliver()
+    assert app.stored() == set()
+
+
+def test_an_id_that_is_too_long_for_an_index_is_refused_and_fails_no_write(empty):
+    empty.set_up(
+        'tables: [{table: m, rows: "team:{team}#member@user:{who}"}]', tables="CREATE TABLE m (team text, who text)"
+    )
+    assert (
+        empty.change("INSERT INTO m SELECT string_agg(md5(n::text), ''), 'ann' FROM generate_series(1, 200) n")
+        == "refused"
+    )
+    assert "1 entities were refused" in empty.command("reconcile", "--repair", code=1)
+    assert empty.stored() == set()
+    assert empty.change("UPDATE m SET team = left(team, 1024)") == "visible"
+    assert ([*map(len, empty.stored())], empty.status()["refused"]) == ([1024 + len("team:#member@user:ann")], [])

@@ -4,7 +4,7 @@ import pytest
 
 from ringward.model.errors import InvalidRequest
 from ringward.tools.documents.documents import SourceDocument
-from ringward.tools.sync.file import ColumnTest, read_sync_file
+from ringward.tools.sync.file import WhereTest, read_sync_file
 from tests.support.seeds import seeded
 from tests.tools.sync.application import FILE
 
@@ -44,7 +44,7 @@ def test_values_keep_their_spelling():
     entry = read(
         FILE.replace("revokedAt: null", 'a: [no, 007, "null", ~], b: {not: 1.10}').replace("VIEWER", "on")
     ).tables[1]
-    assert entry.where == [ColumnTest("a", ["no", "007", "null", None], False), ColumnTest("b", ["1.10"], True)]
+    assert entry.where == [WhereTest("a", ["no", "007", "null", None], False), WhereTest("b", ["1.10"], True)]
     assert entry.roles["on"] == "viewer"
 
 

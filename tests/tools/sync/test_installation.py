@@ -49,7 +49,7 @@ def test_a_file_that_does_not_fit_the_schema_is_reported(empty):
         ("{isPublic}", "{title}", "$public|string:{title} does not fit"),
         ("team: Team", "tem: Team", "has no entity type 'tem'"),
     ]:
-        empty.install(FILE.replace(old, new))
+        empty.install(FILE.replace(old, new), "--abandon")
         assert message in empty.command("run", "--once", code=1)
 
 
@@ -60,6 +60,16 @@ def test_existing_rows_are_loaded(empty):
     )
     assert "not loaded yet" in empty.command("status", code=1)
     assert "refused: document:2" in empty.command("run", "--once", code=1)
+    assert empty.stored() == {"document:1#viewer@user:bob"}
+
+
+def test_a_worker_reads_the_tables_that_were_installed_whatever_its_search_path(empty):
+    empty.sql(f"{TABLES}; CREATE SCHEMA other; SET search_path = other")
+    plain = empty.uri
+    empty.uri += f"{'&' if '?' in plain else '?'}schema=other"
+    empty.set_up()
+    empty.uri = plain
+    assert empty.change('INSERT INTO "Document" VALUES (1)', share("bob")) == "visible"
     assert empty.stored() == {"document:1#viewer@user:bob"}
 
 
@@ -94,7 +104,7 @@ def test_installing_again_waits_for_no_writer_and_a_new_file_drops_old_triggers(
     with psycopg.connect(app.uri) as other:
         other.execute(share("bob"))
         app.install()
-    app.install(FILE.partition("  - table: Share")[0])
+    app.install(FILE.partition("  - table: Share")[0], "--abandon")
     assert app.sql("""SELECT 1 FROM pg_trigger WHERE tgrelid = '"Share"'::regclass AND NOT tgisinternal""") == []
 
 

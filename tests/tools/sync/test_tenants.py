@@ -60,6 +60,13 @@ def test_a_tenant_that_fails_delays_no_other(app, tenants, org):
     assert "document:1#viewer@user:cy" in app.stored(tenants[0])
 
 
+def test_an_invalid_tenant_is_no_longer_refused_once_its_row_is_corrected(app):
+    app.change("""INSERT INTO "Document" VALUES (3, 'ann', NULL, 'a b')""")
+    assert app.change("""UPDATE "Document" SET org = 'a' WHERE id = 3""") == "visible"
+    assert "compared 3," in app.command("reconcile")
+    app.command("run", "--once")
+
+
 def test_a_new_tenant_gets_its_rows_once_it_has_a_schema(app):
     receipt = app.commit("""INSERT INTO "Document" VALUES (3, 'ann', NULL, 'new')""")
     app.deliver()
@@ -105,9 +112,9 @@ tables:
     assert (empty.stored(a), empty.stored(b)) == (set(), {"document:1#owner@user:bob", "document:1#banned@user:eve"})
 
 
-def test_a_renamed_tenant_column_asks_for_a_comparison_and_fails_no_write(app):
+def test_a_dropped_tenant_column_asks_for_a_comparison_and_fails_no_write(app):
     app.command("run", "--once")
-    app.sql('ALTER TABLE "Document" RENAME org TO company')
+    app.sql('ALTER TABLE "Document" DROP org')
     assert app.wait(app.commit('UPDATE "Document" SET "ownerId" = NULL')) == "pending"
     assert app.wait(app.commit('TRUNCATE "Document" CASCADE')) == "pending"
     assert app.status()["comparing"]

@@ -1,13 +1,16 @@
 """The worker as a process: its comparisons, its probes, and outages."""
 
 import asyncio
+import re
 import signal
 from contextlib import closing
 
 import pytest
 import requests
 
+from ringward_client import Client
 from tests.sdk.failovers import deployment
+from tests.support.catalogue import DOCUMENT
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.processes import free_port
@@ -61,6 +64,8 @@ def test_the_worker_reports_what_is_wrong_and_repairs_drift(app):
             until(lambda: get(port, "/healthz")[0] == 200 and not app.status()["problems"])
         assert app.wait(app.commit(share("bob")), PATIENCE_S) == "visible"
         app.command("status")
+        documented = re.findall(r"`(ringward_sync_\w+)`", DOCUMENT.read_text())
+        assert {*re.findall(r"^(\w+)(?<!_created) ", get(port, "/metrics")[1], re.MULTILINE)} == {*documented}
 
 
 @pytest.mark.slow
@@ -122,19 +127,20 @@ def test_the_worker_outlasts_outages_of_the_node_and_of_its_connections(applicat
             )
             assert app.wait(receipt) == "pending"
             with node(tmp_path, f"--grpc-port={port}"):
-                until(lambda: app.wait(receipt) == "refused")  # the new node has no schema
-                app.client.write_schema(SCHEMA)
-                until(lambda: app.wait(receipt) == "visible")
-                assert app.allows("bob")
+                until(lambda: any("no schema" in each for each in app.status()["problems"]))
+                with Client(app.address, tenant=app.tenant, timeout=PATIENCE_S) as client:
+                    client.write_schema(SCHEMA)
+                    until(lambda: app.wait(receipt) == "visible")
+                    assert client.check("user:bob", "view", "document:1")
 
 
 @pytest.mark.extended
 async def test_a_revocation_that_a_failover_loses_is_repeated(application_database, deployment, tmp_path):
     with closing(Application(application_database, deployment.grpc, tmp_path)) as app:
-        app.set_up()
-        app.change('INSERT INTO "Document" VALUES (1)', share("bob"))
+        await asyncio.to_thread(app.set_up)
+        await asyncio.to_thread(app.change, 'INSERT INTO "Document" VALUES (1)', share("bob"))
         async with deployment.losing_writes():
-            assert app.change('DELETE FROM "Share"') == "visible"
+            assert await asyncio.to_thread(app.change, 'DELETE FROM "Share"') == "visible"
         assert app.allows("bob")
         with app.worker(code=NO_COMPARISONS):
             await asyncio.to_thread(until, lambda: not app.allows("bob"))

@@ -31,7 +31,7 @@ log = logging.getLogger("ringward_client")
 LEASE_S = 60.0
 """Longer than a node takes to finish or abandon a write that it has begun."""
 
-SHORT_LEASE_S = 4.0
+SHORT_LEASE_S = 3.5
 
 _CLOCK_SKEW_S = 1.0
 # A request that gets one of these answers is not applied later.

@@ -212,7 +212,7 @@ def compare(
                 bans, _ = delivery.stored.bans()
                 deque(changes.write(bans), maxlen=0)
             raise TooManyDeletions(reason)
-        report.compared = candidates.wanted
+        report.compared += candidates.wanted
         for result in _repair(changes, report, repair) if repair else _dry_run(changes):
             report.undelivered += len(result.busy)
             report.refused += len(result.refused)
@@ -261,9 +261,8 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
     yield from step(changes.write(bans))
     goes_on = options.allow_rejected_bans or not options.holds_back_all
     if goes_on or not rejected:
-        # A ban that was refused is tried again, so that it withholds the other rows of its entity.
-        yield from step(changes.write(denying))
-    report.rejected_bans = [f"{each}: {why}" for each, why in rejected.items()]
+        yield from step(changes.write(mixed))
+    report.rejected_bans += [f"{each}: {why}" for each, why in rejected.items()]
     # Nothing would withhold the lifting of a doubtful ban, since its entity has no refused row.
     is_held = bool(rejected) and not (options.allow_rejected_bans or (goes_on and not changes.doubtful_bans))
     may_lift = changes.may_remove(denying)

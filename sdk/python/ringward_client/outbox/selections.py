@@ -78,8 +78,13 @@ class Selection(NamedTuple):
         where = {"entity": {"type": declaration.type, "ids": [*(self.ids or ())]}}
         if self.subjects:
             where["subject"] = {"type": declaration.sources[0].subject_type, "ids": [*self.subjects]}
-        for relation in declaration.relations:
-            yield from stored.relationships(**where, relation=relation)
+        relations = declaration.relations
+        if self.subjects and len(relations) > 1:
+            # A subject has few relationships with an entity, so one call for all relations is cheapest.
+            yield from (row for row in stored.relationships(**where) if row[2] in relations)
+        else:
+            for relation in relations:
+                yield from stored.relationships(**where, relation=relation)
         if declaration.attributes:
             yield from stored.attributes(**where, attributes=declaration.attributes)
 

@@ -1,10 +1,11 @@
 """Writes the differences of a delivery, and withholds the new grants of an entity that may lack a ban.
 
 An entity may lack a ban if Ringward refuses a row that can deny access, or if the meaning of a row is unknown. Its
-revocations and its other bans are still written.
+revocations and its other bans are still written. So are its rows that can both deny and allow, such as the link to a
+folder that has bans: withholding one of those could lift a ban that is known.
 
 The changes of an entity normally share one transaction, so that none is applied if one is refused. Only then does
-the schema matter, and the changes are made in steps: those that restrict, those that may be bans, and the rest.
+the schema matter, and the changes are made in two steps: those that may restrict, and then the rest.
 """
 
 from __future__ import annotations
@@ -40,40 +41,29 @@ def write_or_withhold(
     if not rest:
         return Unwritten({})
     bans, mixed = stored.bans()
-    granting = _members_of(stored) - {*bans, *mixed}
+    # A relation that the schema lacks may have been meant as a ban too.
+    granting = stored.members() - {*bans, *mixed}
+    doubted = {(*row[:2], *row[3:5]) for row in faults}
+
+    def first_step(change: Difference) -> Difference | None:
+        if change.is_of(bans) or change.is_of(granting):
+            return _restricting_part(change, is_ban=change.is_of(bans))
+        # The row whose meaning is unknown may be the very ban that seems to be gone.
+        return None if change.subject_type and (*change[:2], *change[3:5]) in doubted else change
+
+    parts = {each: first_step(each) for each in rest}
+    refused = dict(repair([*filter(None, parts.values())]))
     # An unknown value is harmless if its attribute can deny nothing.
     held = {row[:2] for row in faults if row[3] or f"{row[0]}.{row[2]}" not in granting}
-    doubted = {(*row[:2], *row[3:5]) for row in faults}
-    refused: dict[Difference, str] = {}
-
-    def write(changes: Sequence[Difference]) -> None:
-        refused.update(repair(changes))
-        held.update(each[:2] for each in refused if not (each.is_removal or each.is_of(granting)))
-
-    parts = {each: _restricting_part(each, bans=bans, mixed=mixed) for each in rest}
-    # The row whose meaning is unknown may be the very ban that seems to be gone.
-    parts |= {each: None for each in rest if each.is_of(mixed) and (*each[:2], *each[3:5]) in doubted}
-    write([*filter(None, parts.values())])
+    held |= {each[:2] for each in refused if not (each.is_removal or each.is_of(granting))}
     allowing = [each for each, part in parts.items() if part != each]
-    # A relation that the schema lacks may have been meant as a ban too.
-    may_ban = [each for each in allowing if not (each.is_removal or each.is_of(granting) or each.is_of(bans))]
-    done = set[Difference]()
-    for changes in (may_ban, allowing):
-        step = [each for each in changes if each[:2] not in held and each not in done]
-        write(step)
-        done.update(step)
-    return Unwritten(refused, [each for each in allowing if each not in done])
+    refused |= repair([each for each in allowing if each[:2] not in held])
+    return Unwritten(refused, [each for each in allowing if each[:2] in held])
 
 
-def _restricting_part(change: Difference, *, bans: Collection[str], mixed: Collection[str]) -> Difference | None:
-    """Return as much of a change as may take access away; None if it only allows more.
-
-    The removal of a row that can both deny and allow counts as a revocation, and so does any value that a rule reads.
-    """
-    is_ban = change.is_of(bans)
-    if not change.subject_type:
-        return change if change.is_of(mixed) or change.is_removal != is_ban else None
-    if change.wanted is None or change.stored is None:
+def _restricting_part(change: Difference, *, is_ban: bool) -> Difference | None:
+    """Return as much of a change of a ban or a grant as takes access away; None if it only allows more."""
+    if change.wanted is None or change.stored is None or not change.subject_type:
         return change if change.is_removal != is_ban else None
     old = RowPeriod.parse(change.stored)
     new = RowPeriod.parse(change.wanted)
@@ -84,9 +74,3 @@ def _restricting_part(change: Difference, *, bans: Collection[str], mixed: Colle
     if period == old:
         return None
     return change._replace(wanted=period.text if period.start < period.end else None)
-
-
-def _members_of(stored: StoredRows) -> set[str]:
-    """Return the relations and attributes of the newest schema, as ``type.name``."""
-    definitions = stored.schema().entity_definitions.values()
-    return {f"{each.name}.{name}" for each in definitions for name in (*each.relations, *each.attributes)}

@@ -14,7 +14,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.storage.base import Tenant, TenantStore
 
-_USABLE_ID = re.compile(r"[a-zA-Z0-9_\-@.:+]+", re.ASCII)
+_USABLE_ID = re.compile(r"[a-zA-Z0-9_\-@.:+]{1,128}", re.ASCII)
 
 
 class TenancyService:
@@ -59,7 +59,7 @@ def check_tenant_id(tenant: str) -> None:
     """Raise InvalidRequest for the id of a new tenant that no other call would accept."""
     if not _USABLE_ID.fullmatch(tenant):
         raise InvalidRequest(
-            f"tenant id {tenant!r} would be refused by all other calls; use letters, digits and _-@.:+",
+            f"tenant id {tenant!r} would be refused by all other calls; use up to 128 letters, digits and _-@.:+",
             ErrorCode.VALIDATION,
         )
 

@@ -67,15 +67,16 @@ def sync() -> None:
 @sync.command(short_help="Create or renew the triggers.")
 @_database_argument
 @click.option("--tables", type=DOCUMENT_PATH, required=True, metavar="FILE", help="What the rows of the tables mean.")
-def install(places: Sequence[str], tables: str) -> None:
+@click.option("--abandon", is_flag=True, help="Accept a file that no longer covers a relation or attribute.")
+def install(places: Sequence[str], tables: str, abandon: bool) -> None:
     """Create the schema ringward_sync, and the triggers that record changes of the tables.
 
     Run it as the owner of the tables, after each migration and each change of the file. It calls no node.
     """
     with _connected(places) as connections:
-        mapping = installation.install(connections, read_sync_file(read_document(tables)))
-    for statement in mapping.missing_indexes:
-        warn(f"deliveries scan a whole table until you add this index: {statement}")
+        mapping = installation.install(connections, read_sync_file(read_document(tables)), abandons=abandon)
+    for warning in mapping.warnings:
+        warn(warning)
     say_line(f"recording the changes of {', '.join(sorted({each.key.table for each in mapping.watches}))}")
 
 

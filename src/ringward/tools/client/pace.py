@@ -34,9 +34,11 @@ class JobPace:
     Args:
         is_marked: Whether the calls are marked as background work.
         rate: The most rows to write in a second; None for no limit.
+        is_quiet: Whether to give way without saying so, in a command that has no --full-speed.
     """
 
-    def __init__(self, *, is_marked: bool = False, rate: int | None = None) -> None:
+    def __init__(self, *, is_marked: bool = False, rate: int | None = None, is_quiet: bool = False) -> None:
+        self._is_quiet = is_quiet
         self.is_marked = is_marked
         self._rate = rate
         self._has_answer = False
@@ -104,4 +106,5 @@ class JobPace:
         self._has_answer = True
         if self.is_giving_way() and not self._has_given_way:
             self._has_given_way = True
-            _log.info("giving way to checks; --full-speed turns that off")
+            if not self._is_quiet:
+                _log.info("giving way to checks; --full-speed turns that off")

@@ -18,8 +18,7 @@ from ringward.tools.client.pace import JobPace
 from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.delivery import rows_of_tenant
 from ringward.tools.sync.installation import COMPARISON, IS_COMPARISON
-from ringward.tools.sync.rounds import SyncTarget, is_of_tenant, recorded_tenants
-from ringward.tools.sync.selects import tenants_of
+from ringward.tools.sync.rounds import SyncTarget, is_of_tenant, named_tenants, recorded_tenants
 
 _REMEDY = (
     "review that with `ringward sync reconcile`, and then add --repair with --allow-mass-deletion or a higher"
@@ -67,7 +66,7 @@ def compare_tables(
     with database.transaction(is_snapshot=True) as transaction:
         marks = dict(transaction.execute(f"SELECT id, changed_at FROM ringward_outbox WHERE {IS_COMPARISON}"))
     outcome = SyncComparison()
-    pace = JobPace(is_marked=gives_way)
+    pace = JobPace(is_marked=gives_way, is_quiet=True)
     scanning = target.node.paced(pace)
 
     def compare_tenant(tenant: str) -> None:
@@ -106,10 +105,8 @@ def _tenants(target: SyncTarget) -> list[str]:
     database = target.database
     if not database.mapping.file.has_tenants:
         return [""]
-    rows = (source.table for each in database.declarations.values() for source in each.sources)
-    naming = {each.table.id: each for each in (own.entities[0] if own.entities else own for own in rows)}
     with database.transaction(is_snapshot=True) as transaction:
-        named = {tenant for each in naming.values() for tenant in tenants_of(transaction.connection, each)}
+        named = named_tenants(transaction, database)
         earlier = {*recorded_tenants(transaction)} - named
     deleted = {each for each in earlier if _is_deleted(target, each)}
     if deleted:

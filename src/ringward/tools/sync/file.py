@@ -26,7 +26,7 @@ class EntityTable(NamedTuple):
     column: str
 
 
-class ColumnTest(NamedTuple):
+class WhereTest(NamedTuple):
     """An entry of ``where``.
 
     Attributes:
@@ -66,7 +66,7 @@ class TableEntry:
     place: str
     table: str
     templates: Sequence[SyncTemplate]
-    where: Sequence[ColumnTest]
+    where: Sequence[WhereTest]
     roles: Mapping[str, str | None]
     starts: str
     ends: str
@@ -96,6 +96,26 @@ def read_sync_file(document: SourceDocument) -> SyncFile:
     if not any(each.templates for each in tables):
         raise InvalidRequest(f"{name}:{root.lines['tables']}: no table has 'rows'")
     return SyncFile(document, entities, tables)
+
+
+def abandoned_by(file: SyncFile, earlier: SyncFile) -> list[str]:
+    """Return the templates of an earlier file whose rows no template of a file is responsible for."""
+    present = {key for _, key in _coverage(file)}
+    return [*dict.fromkeys(text for text, key in _coverage(earlier) if present.isdisjoint((key, (*key[:3], None))))]
+
+
+def _coverage(file: SyncFile) -> Iterator[tuple[str, tuple[object, ...]]]:
+    """Yield each template for each of its relations, with the forms of its ids. None stands for any subject."""
+
+    def form(pattern: IdPattern) -> tuple[str, bool, str]:
+        return pattern.prefix, bool(pattern.column), pattern.suffix
+
+    for entry in file.tables:
+        for _, parts, entity, filled, role in entry.templates:
+            subject = (parts.subject_type, form(filled)) if parts.subject and (filled.prefix or filled.suffix) else None
+            for name in filter(None, entry.roles.values()) if role else [parts.name]:
+                rest = f"#{name}@{parts.subject}" if parts.subject else f"${name}"
+                yield f"{parts.entity_type}:{parts.entity_id}{rest}", (parts.entity_type, name, form(entity), subject)
 
 
 def _entity_table(node: YamlNode, name: str) -> EntityTable:
@@ -170,7 +190,7 @@ def _relation(node: YamlNode, name: str) -> str | None:
     return None if _value(node, name) is None else text_of(node, name, "a relation, or null")
 
 
-def _tests(entry: YamlMap, name: str) -> Iterator[ColumnTest]:
+def _tests(entry: YamlMap, name: str) -> Iterator[WhereTest]:
     for column, node in _entries(entry, "where", name).items():
         where = entry.entries["where"]
         assert isinstance(where, YamlMap)
@@ -178,14 +198,14 @@ def _tests(entry: YamlMap, name: str) -> Iterator[ColumnTest]:
             items = items_of(map_of(node, name, required=("not",)), "not", name)
         else:
             items = items_of(where, column, name)
-        yield ColumnTest(column, [_value(each, name) for each in items], isinstance(node, YamlMap))
+        yield WhereTest(column, [_value(each, name) for each in items], isinstance(node, YamlMap))
 
 
 def _value(node: YamlNode, name: str) -> str | None:
     """Return a value as it is written, since the column's type decides what it means."""
     # A value that was forgotten must not count as null.
     if not isinstance(node, YamlScalar) or (node.value is None and not node.text):
-        raise InvalidRequest(f"{name}:{node.line}: expected a single value, or null")
+        raise InvalidRequest(f"{name}:{node.line}: expected a single value, or null, after a colon and a space")
     return None if node.value is None else node.text
 
 

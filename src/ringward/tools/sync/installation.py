@@ -14,7 +14,7 @@ from ringward.sdk.outbox.watches import ALL, digest
 from ringward.tools.documents.documents import SourceDocument
 from ringward.tools.sync.connections import SCHEMA, BlockingConnection, Connections, SyncFailed
 from ringward.tools.sync.database import INSTALL_STEP, SyncDatabase, SyncTransaction
-from ringward.tools.sync.file import SyncFile, read_sync_file
+from ringward.tools.sync.file import SyncFile, abandoned_by, read_sync_file
 from ringward.tools.sync.mapping import SyncMapping, read_mapping
 
 COMPARISON = f"/{ALL}:"
@@ -41,14 +41,17 @@ CREATE TABLE {SCHEMA}.ringward_leases (entity text PRIMARY KEY, holder text NOT 
 CREATE INDEX ON {SCHEMA}.ringward_leases (ends_at);
 CREATE TABLE {SCHEMA}.ringward_tenants (tenant text PRIMARY KEY);
 CREATE TABLE {SCHEMA}.ringward_installation (
-  format int PRIMARY KEY, owns_schema boolean NOT NULL, place text, file text, digest text, triggers name[],
-  tenant text, seen_at float8, problems text[] NOT NULL DEFAULT '{{}}',
+  format int PRIMARY KEY, owns_schema boolean NOT NULL, place text, file text, digest text, triggers jsonb,
+  search_path text, tenant text, seen_at float8, problems text[] NOT NULL DEFAULT '{{}}',
   compared_at float8, drift text[] NOT NULL DEFAULT '{{}}');
 GRANT USAGE ON SCHEMA {SCHEMA} TO PUBLIC;
 """
 _IS_DUE = f"""due_at <= moment AND NOT {IS_COMPARISON} AND substring(entity FROM '^[^:/]*') <> ALL (skipped)
       AND NOT EXISTS (SELECT FROM ringward_leases WHERE entity = mark.entity AND ends_at > moment)"""
+_OF_RECEIPT = "SELECT FROM ringward_outbox WHERE changed_at BETWEEN began - 0.0000005 AND began + 0.0000005"
 _PATH = f"SET search_path = pg_catalog, {SCHEMA}, pg_temp"
+# Only a plain index scan marks the entries of delivered marks as dead, so that the next poll skips them.
+_POLLING = f"{_PATH} SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = auto"
 # - ``due`` polls within the database, so that neither the triggers need NOTIFY, which serializes commits, nor the
 #   worker LISTEN, which no pooler carries. It takes the newest marks too, so that a backlog delays no new change.
 # - A receipt has the id of a transaction and its time, which is that of its marks. Marks that replace them keep it.
@@ -61,18 +64,21 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION {SCHEMA}.due(most int, skipped text[], seconds float8) RETURNS SETOF text
-LANGUAGE plpgsql {_PATH} AS $$
+LANGUAGE plpgsql {_POLLING} AS $$
 DECLARE
   deadline float8 := extract(epoch FROM clock_timestamp()) + seconds;
   moment float8;
 BEGIN
   LOOP
     moment := extract(epoch FROM clock_timestamp());
-    RETURN QUERY
-      (SELECT entity FROM ringward_outbox AS mark WHERE {_IS_DUE} ORDER BY id LIMIT most / 2) UNION
-      (SELECT entity FROM ringward_outbox AS mark WHERE {_IS_DUE} ORDER BY id DESC LIMIT most / 2);
-    EXIT WHEN FOUND OR moment >= deadline;
-    PERFORM pg_sleep(least(0.1, greatest(0.005, 10 * (extract(epoch FROM clock_timestamp()) - moment))));
+    IF (SELECT min(due_at) FROM ringward_outbox) <= moment THEN
+      RETURN QUERY
+        (SELECT entity FROM ringward_outbox AS mark WHERE {_IS_DUE} ORDER BY id LIMIT most / 2) UNION
+        (SELECT entity FROM ringward_outbox AS mark WHERE {_IS_DUE} ORDER BY id DESC LIMIT most / 2);
+      EXIT WHEN FOUND;
+    END IF;
+    EXIT WHEN moment >= deadline;
+    PERFORM pg_sleep(least(0.1, greatest(0.004, 5 * (extract(epoch FROM clock_timestamp()) - moment))));
   END LOOP;
 END $$;
 
@@ -81,7 +87,7 @@ CREATE OR REPLACE FUNCTION {SCHEMA}.receipt() RETURNS text LANGUAGE sql {_PATH} 
 $$;
 
 CREATE OR REPLACE FUNCTION {SCHEMA}.wait(receipt text, seconds float8 DEFAULT 5) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER {_PATH} AS $$
+LANGUAGE plpgsql SECURITY DEFINER {_POLLING} AS $$
 DECLARE
   deadline float8 := extract(epoch FROM clock_timestamp()) + coalesce(seconds, 5);
   writer xid8;
@@ -98,18 +104,18 @@ BEGIN
   ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
     RAISE '{SCHEMA}.wait needs the isolation level READ COMMITTED' USING ERRCODE = '25001';
   ELSIF EXISTS (
-    SELECT unnest(triggers) FROM ringward_installation
-    EXCEPT SELECT tgname FROM pg_trigger WHERE tgenabled IN ('O', 'A')
+    SELECT FROM ringward_installation, jsonb_each_text(triggers) AS wanted WHERE NOT EXISTS (
+      SELECT FROM pg_trigger WHERE tgrelid = to_regclass(value) AND tgname = key::name AND tgenabled IN ('O', 'A'))
   ) THEN
     RAISE 'changes are not recorded, since triggers are missing; {INSTALL_STEP}' USING ERRCODE = '55000';
   END IF;
   LOOP
     SELECT CASE
-      WHEN NOT pg_visible_in_snapshot(writer, pg_current_snapshot()) OR bool_or(NOT {IS_REFUSED}) THEN 'pending'
-      WHEN count(*) > 0 THEN 'refused' ELSE 'visible' END
-    INTO state FROM ringward_outbox WHERE changed_at BETWEEN began - 0.0000005 AND began + 0.0000005;
+      WHEN NOT pg_visible_in_snapshot(writer, pg_current_snapshot()) THEN 'pending'
+      WHEN EXISTS ({_OF_RECEIPT} AND NOT {IS_REFUSED}) THEN 'pending'
+      WHEN EXISTS ({_OF_RECEIPT}) THEN 'refused' ELSE 'visible' END INTO state;
     EXIT WHEN state <> 'pending' OR extract(epoch FROM clock_timestamp()) >= deadline;
-    PERFORM pg_sleep(least(0.05, 0.001 + (extract(epoch FROM clock_timestamp() - statement_timestamp())) / 20));
+    PERFORM pg_sleep(least(0.05, 0.0005 + (extract(epoch FROM clock_timestamp() - statement_timestamp())) / 50));
   END LOOP;
   IF state <> 'pending' AND pg_xact_status(writer) = 'aborted' THEN
     RAISE 'the transaction of this receipt was rolled back' USING ERRCODE = '22023';
@@ -125,8 +131,14 @@ DROP TABLE {SCHEMA}.ringward_outbox, {SCHEMA}.ringward_leases, {SCHEMA}.ringward
   {SCHEMA}.ringward_installation;
 """
 _SAVE = f"""
-UPDATE ringward_installation SET place = $1, file = $2, digest = $3, triggers = ARRAY(
-  SELECT DISTINCT tgname FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid WHERE pronamespace = '{SCHEMA}'::regnamespace)
+UPDATE ringward_installation SET place = $1, file = $2, digest = $3,
+  search_path = (SELECT string_agg(quote_ident(name), ', ') FROM unnest(current_schemas(false)) AS name),
+  problems = '{{}}', triggers = (
+    SELECT jsonb_object_agg(tgname, format('%s.%I', relnamespace::regnamespace, relname))
+    FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid JOIN pg_class c ON c.oid = tgrelid
+    WHERE pronamespace = '{SCHEMA}'::regnamespace AND NOT EXISTS (  -- partitions come and go
+      SELECT FROM pg_inherits JOIN pg_trigger parent ON parent.tgrelid = inhparent
+      WHERE inhrelid = c.oid AND parent.tgfoid = p.oid))
 """
 
 
@@ -148,15 +160,21 @@ class Installation(NamedTuple):
     drift: Sequence[str]
 
 
-def install(connections: Connections, file: SyncFile) -> SyncMapping:
+def install(connections: Connections, file: SyncFile, *, abandons: bool) -> SyncMapping:
     """Install a file in one transaction, and ask for a comparison.
 
     Raises InvalidRequest and SyncFailed.
+
+    Args:
+        abandons: Whether the file may lack what the installed one covers.
     """
     connection = connections.current
     with connection.transaction(then=_LOCK):
         if _is_installed(connection):
-            _ensure_same_tenancy(read_installation(connection), file)
+            _ensure_replaceable(read_sync_file(read_installation(connection).document), file, abandons=abandons)
+            # A renewal of the triggers would replace the marks for whole types, for which transactions may wait.
+            statement = f"UPDATE ringward_outbox SET entity = $1, due_at = 0, error = '' WHERE {IS_COMPARISON}"
+            connection.fetch(statement, COMPARISON)
         else:
             ((is_new,),) = connection.fetch(f"SELECT to_regnamespace('{SCHEMA}') IS NULL")
             connection.run_script(f"CREATE SCHEMA {SCHEMA};" * is_new + _TABLES)
@@ -219,6 +237,8 @@ def open_installed(connections: Connections) -> SyncDatabase:
     connection = connections.current
     with connection.transaction(is_snapshot=True):
         file = read_sync_file(read_installation(connection).document)
+        # With another role or address, the same names could mean other tables.
+        connection.fetch("SELECT set_config('search_path', search_path, true) FROM ringward_installation")
         return SyncDatabase(connections, read_mapping(connection, file))
 
 
@@ -238,8 +258,14 @@ def claim_tenant(database: SyncDatabase, tenant: str) -> None:
         )
 
 
-def _ensure_same_tenancy(installed: Installation, file: SyncFile) -> None:
-    if read_sync_file(installed.document).has_tenants != file.has_tenants:
+def _ensure_replaceable(installed: SyncFile, file: SyncFile, *, abandons: bool) -> None:
+    if (left := abandoned_by(file, installed)) and not abandons:
+        raise InvalidRequest(
+            f"{file.document.place} no longer covers {', '.join(left)}. What that has produced would stay in Ringward,"
+            " and never be revoked. Pass --abandon, and then delete it with `ringward data delete`, unless you have"
+            " renamed it"
+        )
+    if installed.has_tenants != file.has_tenants:
         raise InvalidRequest(
             f"{file.document.place}: the undelivered changes would lose their tenant if 'tenant' is added to or removed"
             " from all tables; run `ringward sync uninstall` first"

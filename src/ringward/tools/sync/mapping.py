@@ -15,7 +15,7 @@ from ringward.sdk.outbox.tables import literal, quoted
 from ringward.sdk.outbox.watches import Column, Watch, digest
 from ringward.tools.sync.catalog import CatalogTable, read_table
 from ringward.tools.sync.connections import BlockingConnection, StatementFailed
-from ringward.tools.sync.file import ColumnTest, SyncFile, SyncTemplate, TableEntry
+from ringward.tools.sync.file import SyncFile, SyncTemplate, TableEntry, WhereTest
 from ringward.tools.sync.selects import ID_TYPES, TableRows, Term, select
 from ringward.tools.transfer.files.columns import read_value
 from ringward.tools.transfer.reconcile.templates import IdPattern
@@ -34,14 +34,14 @@ class SyncMapping:
 
     Attributes:
         templates: A template without columns in its names for each source, and its place in the file.
-        missing_indexes: A statement that creates each index without which deliveries scan a table.
+        warnings: About missing indexes, and about constants that may be meant as columns.
     """
 
     file: SyncFile
     declarations: Mapping[str, Declaration]
     watches: Sequence[Watch]
     templates: Mapping[str, str]
-    missing_indexes: Sequence[str]
+    warnings: Sequence[str]
 
 
 def read_mapping(connection: BlockingConnection, file: SyncFile) -> SyncMapping:
@@ -56,7 +56,8 @@ def read_mapping(connection: BlockingConnection, file: SyncFile) -> SyncMapping:
     declarations = {kind: each._replace(sources=resolver.sources[kind]) for kind, each in resolver.types.items()}
     watches = [watch for each in declarations.values() for watch in _watches(each, file.has_tenants)]
     indexes = sorted({each for declaration in declarations.values() for each in _missing_indexes(declaration)})
-    return SyncMapping(file, declarations, watches, resolver.templates, indexes)
+    warnings = [*resolver.warnings, *(f"deliveries scan a whole table without this index: {each}" for each in indexes)]
+    return SyncMapping(file, declarations, watches, resolver.templates, warnings)
 
 
 class _FileResolver:
@@ -72,6 +73,7 @@ class _FileResolver:
         self._table = cache(partial(read_table, connection))
         self.sources: dict[str, list[Source]] = defaultdict(list)
         self.templates: dict[str, str] = {}
+        self.warnings: list[str] = []
         self._tenants: dict[int, Term] = {}
         for entry in file.tables:
             self._add_tenant(entry)
@@ -87,6 +89,9 @@ class _FileResolver:
             conditions = [_condition(table, each) for each in entry.where]
             rows = TableRows(table, conditions, self._tenants.get(table.id), starts=entry.starts, ends=entry.ends)
         for template in entry.templates:
+            constants = {each.prefix for each in (template.entity, template.filled) if not each.column}
+            for name in constants & table.columns.keys() - {each.column for each in entry.where}:
+                self.warnings.append(f"{template.place}: {name!r} is a constant; for the column, write {{{name}}}")
             with _at(template.place):
                 for source in self._sources(entry, template, rows):
                     # Running the query finds the values that don't fit their columns, and missing privileges.
@@ -119,7 +124,10 @@ class _FileResolver:
         keys = [each.filled for entry, each in subjects if self._refers_to(table, entry, each)]
         found = {(each.prefix, each.suffix) for each in patterns or keys or [one.filled for _, one in subjects]}
         if len(found) > 1 or not all(each.column for each in patterns):
-            raise InvalidRequest(f"the templates must give each {kind} an id of the same form, with a column in it")
+            forms = " and ".join(sorted(f"{kind}:{prefix}{{…}}{suffix}" for prefix, suffix in found))
+            raise InvalidRequest(
+                f"each {kind} needs an id of the same form, with a column in it; the templates have {forms}"
+            )
         return found.pop() if found else ("", "")
 
     def _refers_to(self, target: CatalogTable, entry: TableEntry, template: SyncTemplate) -> bool:
@@ -213,7 +221,7 @@ def _value_term(key: Term, template: SyncTemplate) -> Term:
     return Term(key.table, column, pattern, kind)
 
 
-def _condition(table: CatalogTable, test: ColumnTest) -> str:
+def _condition(table: CatalogTable, test: WhereTest) -> str:
     column = f"t.{quoted(table.column(test.column).name)}"
     if None in test.values and not table.column(test.column).is_nullable:
         raise InvalidRequest(f"{table.name}.{test.column} is never null")

@@ -8,9 +8,12 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby
+from math import inf
 
 import grpc
 
+from ringward.api.rpc.tenancy import check_tenant_id
+from ringward.model.errors import InvalidRequest
 from ringward.sdk.declarations import Declaration
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
@@ -22,11 +25,12 @@ from ringward.tools.sync.connections import SCHEMA, StatementFailed
 from ringward.tools.sync.database import SyncDatabase, SyncTransaction
 from ringward.tools.sync.delivery import SyncDelivery, marks_by_transaction, rows_of_tenant
 from ringward.tools.sync.installation import OTHER_FILE
-from ringward.tools.sync.selects import tenants_by_id
+from ringward.tools.sync.selects import tenants_by_id, tenants_of
 
 _log = logging.getLogger(__name__)
 
 _MARKS_FOR_TENANTS = 4 * BATCH_SIZE  # each tenant costs calls of its own, so a round takes more marks
+_SCHEMA_AGE_S = 2.0
 _RETRY_TYPE_S = 1.0
 _REPORT_TYPE_S = 5.0
 _MAX_RETRY_TENANT_S = 60.0
@@ -54,6 +58,7 @@ class SyncTarget:
     reached: str | None = None
     # The types whose tables could not be read, each with the time and the reason.
     _unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
+    _members: dict[str, tuple[float, Collection[str]]] = field(default_factory=dict)
     _recorded: set[str] = field(default_factory=set)
 
     def delivery(self, tenant: str) -> SyncDelivery:
@@ -110,7 +115,7 @@ class SyncTarget:
         ]:
             return self._drop(delivery, removed) + self._deliver(tenant, sorted({*entities} - {*removed}))
         try:
-            result = delivery.deliver_batch(entities) if entities else None
+            result = replace(delivery, members=self._members_of(delivery)).deliver_batch(entities) if entities else None
         except StatementFailed as error:
             if len(by_type) > 1:
                 return sum(self._deliver(tenant, each) for each in by_type.values())
@@ -128,6 +133,13 @@ class SyncTarget:
         self.record_tenant(tenant)
         return len(result.differences)
 
+    def _members_of(self, delivery: SyncDelivery) -> Collection[str]:
+        read_at, members = self._members.get(delivery.database.tenant, (-inf, ()))
+        if not members or time.monotonic() > read_at + _SCHEMA_AGE_S:
+            members = delivery.stored.members()
+            self._members[delivery.database.tenant] = time.monotonic(), members
+        return members
+
     def _skip(self, kind: str, error: StatementFailed) -> None:
         if error.sqlstate == OTHER_FILE:
             raise error
@@ -144,8 +156,16 @@ class SyncTarget:
     def _refuse(self, delivery: SyncDelivery, entities: Collection[str], reason: str) -> None:
         """Postpone the marks of a tenant, but only briefly at first: a new tenant may be about to get its schema."""
         now = time.time()
+        tenant = delivery.database.tenant
         with delivery.database.transaction() as transaction:
             marks = tables.take_marks(transaction, entities)
+            try:
+                check_tenant_id(tenant)
+            except InvalidRequest as error:
+                reason = str(error)
+                # Nothing is stored under such an id, so nothing is left to deliver once no row names it.
+                if tenant not in named_tenants(transaction, delivery.database):
+                    return
             refused = marks_by_transaction({each.entity: reason for each in marks}, marks)
             waits = ((each, min(max(now - (each.changed_at or now), 1), _MAX_RETRY_TENANT_S)) for each in refused)
             tables.add_marks(transaction, (each._replace(due_at=now + wait_s) for each, wait_s in waits))
@@ -172,6 +192,13 @@ class SyncTarget:
 def recorded_tenants(transaction: SyncTransaction) -> list[str]:
     """Return the tenants that have been delivered to."""
     return [each for (each,) in transaction.execute("SELECT tenant FROM ringward_tenants ORDER BY tenant")]
+
+
+def named_tenants(transaction: SyncTransaction, database: SyncDatabase) -> set[str]:
+    """Return the tenants that the tables name."""
+    rows = (source.table for each in database.declarations.values() for source in each.sources)
+    naming = {each.table.id: each for each in (own.entities[0] if own.entities else own for own in rows)}
+    return {tenant for each in naming.values() for tenant in tenants_of(transaction.connection, each)}
 
 
 def is_of_tenant(error: CallFailed) -> bool:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
+from functools import partial
 from math import inf
 from typing import Any, NamedTuple
 from uuid import UUID
@@ -18,7 +19,7 @@ from ringward.model.tuples import WILDCARD
 from ringward.sdk.declarations import Source
 from ringward.sdk.keys import keys_of
 from ringward.sdk.outbox.tables import quoted
-from ringward.sdk.outbox.triggers.postgres import id_expression, tenant_expression
+from ringward.sdk.outbox.triggers.postgres import CUT, id_expression, tenant_expression
 from ringward.sdk.outbox.wanted import RowFault
 from ringward.sdk.outbox.watches import Column, IdForm
 from ringward.sdk.periods import RowPeriod
@@ -174,7 +175,13 @@ def _has_ids(term: Term, ids: Collection[str], values: list[object], alias: str 
     kind, parse = ID_TYPES[term.column.type]
     values.append(keys_of((each.removeprefix(pattern.prefix).removesuffix(pattern.suffix) for each in matching), parse))
     cast = "::text" if term.column.type == "enum" else ""
-    return f"{alias}.{quoted(term.column.name)}{cast} = ANY (${len(values)}::{kind}[])"
+    condition = f"{alias}.{quoted(term.column.name)}{cast} = ANY (${len(values)}::{kind}[])"
+    if cut := [each for each in ids if each.endswith(CUT)]:
+        values.append(cut)
+        return (
+            f"({condition} OR {id_expression(term.watched(), partial(_text_of, alias=alias))} = ANY (${len(values)}))"
+        )
+    return condition
 
 
 def _has_entity_in(key: Term, own: TableRows, own_key: Term, *, tenant: str, values: list[object]) -> str:
@@ -190,5 +197,5 @@ def _id_of(term: Term) -> str:
     return id_expression(term.watched(), _text_of)
 
 
-def _text_of(column: str) -> str:
-    return f"(to_jsonb(t.{quoted(column)}) #>> '{{}}')"
+def _text_of(column: str, alias: str = "t") -> str:
+    return f"(to_jsonb({alias}.{quoted(column)}) #>> '{{}}')"

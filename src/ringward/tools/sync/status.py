@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from ringward.sdk.outbox.tables import MAX_EXAMPLES
 from ringward.sdk.outbox.triggers.installation import audit
+from ringward.sdk.outbox.triggers.postgres import PostgresTriggers
 from ringward.tools.sync.connections import Connections
 from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.installation import IS_COMPARISON, IS_REFUSED, Installation, read_installation
@@ -68,6 +69,13 @@ def read_status(connections: Connections) -> SyncStatus:
     refused = [RefusedEntity(*split_name(name, has_tenants=has_tenants), reason) for name, reason in refusals]
     lag_s = max(0.0, time.time() - oldest) if oldest else 0.0
     return SyncStatus(installation, undelivered, lag_s, refused_count, refused, "" in errors, [*filter(None, errors)])
+
+
+def storage_of(database: SyncDatabase) -> list[str]:
+    """Return digests that change when the tables' values may have changed without firing a trigger."""
+    with database.transaction(is_snapshot=True) as transaction:
+        triggers = PostgresTriggers(transaction)
+        return [*map(triggers.storage, database.watches)]
 
 
 def trigger_problems(database: SyncDatabase) -> list[str]:

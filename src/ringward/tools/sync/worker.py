@@ -1,7 +1,7 @@
 """Runs the worker: one thread for each activity, so that none of them delays a revocation.
 
 deliveries   waits for marks in the database, and delivers them
-overflow     does the same while a round of that thread takes long, as for a very large group
+overflow     does the same while a round of that thread takes long, as in a backlog, or for a very large group
 comparisons  loads and repairs, when a mark asks for it and at intervals
 audits       looks for missing triggers and for a file that no longer fits, and for deliveries that Ringward has lost
 heartbeat    renews the leases
@@ -32,7 +32,7 @@ from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.installation import COMPARISON, IS_COMPARISON, OTHER_FILE, claim_tenant, open_installed
 from ringward.tools.sync.monitoring import WorkerState
 from ringward.tools.sync.rounds import SyncTarget
-from ringward.tools.sync.status import read_status, trigger_problems
+from ringward.tools.sync.status import read_status, storage_of, trigger_problems
 
 _log = logging.getLogger(__name__)
 
@@ -40,7 +40,7 @@ WORKER_REPAIR = RepairOptions(holds_back_all=False, writes_bans_anyway=True)
 AUDIT_INTERVAL_S = 5.0
 
 _WAIT_S = 0.5
-_LONG_ROUND_S = 0.2
+_LONG_ROUND_S = 0.05
 _RETRY_S = 0.5
 _STOP_S = 5.0
 _EXPECTED = (AuthzError, CallFailed, InvalidDeclaration, SyncFailed)
@@ -72,11 +72,13 @@ class SyncWorker:
         self._comparison_s = 0.0
         self._audited_at = -inf
         self._lacks_triggers = False
+        self._storage = storage_of(target.database)
 
     @contextmanager
     def running(self) -> Iterator[None]:
         """Work during the block. Failures are logged and retried."""
-        self._ask_for_comparison()
+        # The node may not be the one that earlier workers delivered to.
+        self._ask_for_comparison(due_at=0)
         steps = {
             "deliveries": self._deliver,
             "overflow": self._deliver_overflow,
@@ -114,7 +116,7 @@ class SyncWorker:
                     self._audited_at = -inf
                     continue
                 self._state.failures.inc()
-                if self._state.report(name, [f"{name} fail, and are retried: {error}"]) and not isinstance(
+                if self._state.report(name, [f"a step has failed, and is retried: {error}"]) and not isinstance(
                     error, _EXPECTED
                 ):
                     _log.error(f"{name}: unexpected {error!r}", exc_info=error)
@@ -136,10 +138,9 @@ class SyncWorker:
         self._state.changes.inc(self._target.deliver(self._target.due_marks(wait_s=_LONG_ROUND_S)))
         return 0.0
 
-    def _ask_for_comparison(self) -> None:
-        """Have everything compared, since the node may not be the one that earlier workers delivered to."""
+    def _ask_for_comparison(self, *, due_at: float) -> None:
         with self._target.database.transaction() as transaction:
-            add_marks(transaction, [Mark(COMPARISON, None)])
+            add_marks(transaction, [Mark(COMPARISON, None, due_at=due_at)])
 
     def _compare(self) -> float:
         target = self._target
@@ -203,6 +204,9 @@ class SyncWorker:
             target.database = database
             problems = trigger_problems(database)
             self._lacks_triggers = bool(problems)
+            if (storage := storage_of(database)) != self._storage:
+                self._ask_for_comparison(due_at=time.time() + self._comparison_s)
+                self._storage = storage
             # With many tenants, comparisons and refused rows show the schemas that don't fit.
             if not database.mapping.file.has_tenants:
                 target.delivery("").verify()
@@ -215,7 +219,7 @@ class SyncWorker:
 
     def _verify_deliveries(self) -> None:
         # A snap token is of the whole database, so any tenant that the key may read will do.
-        tenant = self._target.reached
+        tenant = self._target.reached if self._target.database.mapping.file.has_tenants else ""
         deadline = time.monotonic() + AUDIT_INTERVAL_S
         while tenant is not None and time.monotonic() < deadline:
             if not verify_next_entries(self._target.database, self._target.delivery(tenant).stored):

@@ -17,6 +17,11 @@ from ..receipts import NOTICE
 from ..tables import MARK_COLUMNS, Transaction, literal, quoted
 from ..watches import ALL, WHOLE, Column, Watch, digest
 
+CUT = " ..."
+"""Ends the beginning of an id that is too long for a node. The result is invalid too, but fits the outbox's index."""
+
+_MAX_ID_BYTES = 1024
+
 # The trigger function, for which ``_body`` fills in the names. Installed functions are compared with this text.
 #
 # - TRUNCATE marks each key in the table. If it cannot be sure to see them all, it marks the whole type.
@@ -70,7 +75,7 @@ BEGIN
     END IF;
     is_gone := {is_own} AND old_row[1] IS NOT NULL AND old_row[1] IS DISTINCT FROM new_row[1];
     IF is_gone AND pg_partition_root(TG_RELID) IS NOT NULL THEN  -- it may have moved to another partition
-      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE {same_row})', pg_partition_root(TG_RELID), {key})
+      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE {same_row})', pg_partition_root(TG_RELID), {keys})
       INTO is_gone USING OLD;
     END IF;
     BEGIN
@@ -170,7 +175,7 @@ class _Trigger(NamedTuple):
 
     Attributes:
         watch: The name of the watch.
-        storage: The function's comment, a digest of how the table is stored; see ``PostgresTriggers.renewal``.
+        storage: The function's comment, a digest of how the table is stored; see ``PostgresTriggers.storage``.
         name: The name of the trigger.
     """
 
@@ -262,24 +267,20 @@ class PostgresTriggers:
     def renewal(self, watch: Watch) -> list[str]:
         """Return the statements that install a watch; none if it is up to date.
 
-        Rewriting a table, replacing a column, attaching a partition, renaming an enum's label and altering a virtual
-        column change values without firing a trigger. So the function's comment is a digest of all these, and a
-        difference counts as a renewal.
+        The function's comment is the watch's ``storage``, and a difference counts as a renewal.
 
         Raises:
             InvalidDeclaration: The outbox already serves a table of the same name in another schema.
         """
         tables = self._tables(watch)
-        numbers = self.columns(watch)
         function = self._function(watch.name)
         present = [each for each in self._triggers if each.watch == watch.name]
         if not all(each.may_get_triggers for each in tables):
             return []
         statements = self._trigger_statements(watch, tables, present)
-        virtual = self._of_columns(_VIRTUAL, watch)
-        labels = self._of_columns(_LABELS, watch)
-        body = _body(watch, self._schema, has_virtual=bool(virtual))
-        storage = digest([each.file for each in tables], [numbers[each] for each in watch.columns], *virtual, *labels)
+        present_names = _present_names(watch, table_id=str(self._stamp(watch)[1]), numbers=self.columns(watch))
+        body = _body(watch, self._schema, present_names, has_virtual=bool(self._of_columns(_VIRTUAL, watch)))
+        storage = self.storage(watch)
         if not statements and (present[0].body, present[0].storage) == (body, storage):
             return []
         settings = "SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = on"
@@ -293,6 +294,16 @@ class PostgresTriggers:
             *statements,
             *(f"DROP FUNCTION {name} CASCADE" for (name,) in self._execute(_ORPHANS, [f"ringward_{watch.name}"])),
         ]
+
+    def storage(self, watch: Watch) -> str:
+        """Return a digest that changes when values may have changed without firing a trigger.
+
+        That happens when a table is rewritten, a column replaced, a partition attached or detached, an enum's label
+        renamed, or a virtual column altered.
+        """
+        numbers = self.columns(watch)
+        others = [*self._of_columns(_VIRTUAL, watch), *self._of_columns(_LABELS, watch)]
+        return digest([each.file for each in self._tables(watch)], [numbers[each] for each in watch.columns], *others)
 
     def stamping(self, watch: Watch) -> list[str]:
         """Return the statement that notes, after ``renewal``, which table was renewed; none if that is noted."""
@@ -352,7 +363,19 @@ class PostgresTriggers:
         return f"{stem}_row", f"{stem}_truncate"
 
 
-def _body(watch: Watch, schema: str, *, has_virtual: bool) -> str:
+def _present_names(watch: Watch, *, table_id: str, numbers: Mapping[str, int]) -> Mapping[str, str]:
+    """Return SQL for the name of each watched column. The triggers of ``ringward sync`` follow a renamed column."""
+    if watch.key.form is None:
+        return {each: literal(each) for each in watch.columns}
+    return {
+        name: f"coalesce((SELECT attname::text FROM pg_attribute WHERE attrelid = {table_id} AND NOT attisdropped"
+        f" AND (attname = {literal(name)} OR attnum = {numbers[name]})"
+        f" ORDER BY attname <> {literal(name)} LIMIT 1), {literal(name)})"
+        for name in watch.columns
+    }
+
+
+def _body(watch: Watch, schema: str, present_names: Mapping[str, str], *, has_virtual: bool) -> str:
     names = [watch.key.name, (watch.subject or watch.key).name, *watch.columns]
     insert = f"INSERT INTO {quoted(schema, 'ringward_outbox')} ({MARK_COLUMNS})"
     old, new = (", ".join(f"to_jsonb({row}.{quoted(each)}) #>> '{{}}'" for each in names) for row in ("OLD", "NEW"))
@@ -371,13 +394,13 @@ def _body(watch: Watch, schema: str, *, has_virtual: bool) -> str:
         has_sources=bool(watch.sources or (watch.key.form and watch.key.form.tenant)),
         insert=insert,
         is_own=watch.is_own,
-        names=", ".join(map(literal, names)),
+        names=", ".join(present_names.get(each, literal(each)) for each in names),
         new=new,
         notice=NOTICE,
         old=old,
         virtual=_COMPUTE_VIRTUAL.format(names=", ".join(map(literal, watch.columns))) if has_virtual else "",
         **{name: literal(text) for name, text in texts.items()},
-        **_id_parts(watch),
+        **_id_parts(watch, present_names),
     )
 
 
@@ -391,7 +414,8 @@ def id_expression(column: Column, text_of: Callable[[str], str]) -> str:
     text = f"nullif({text_of(column.name)}, '')"
     if column.form.is_constant:
         return f"CASE WHEN {text} IS NOT NULL THEN {literal(column.form.prefix)} END"
-    return f"({literal(column.form.prefix)} || {text} || {literal(column.form.suffix)})"
+    whole = f"{literal(column.form.prefix)} || {text} || {literal(column.form.suffix)}"
+    return f"CASE WHEN octet_length({whole}) > {_MAX_ID_BYTES} THEN left({whole}, 200) || '{CUT}' ELSE {whole} END"
 
 
 def tenant_expression(column: Column, text_of: Callable[[str], str]) -> str:
@@ -402,9 +426,10 @@ def tenant_expression(column: Column, text_of: Callable[[str], str]) -> str:
     return f"replace({id_expression(column, text_of)}, '/', '%2F')"
 
 
-def _id_parts(watch: Watch) -> dict[str, str]:
+def _id_parts(watch: Watch, present_names: Mapping[str, str]) -> dict[str, str]:
     parts = {
         "composed": "",
+        "keys": present_names.get(watch.key.name, literal(watch.key.name)),
         "lacks_tenant": "",
         "notifies": "first_id IS NOT NULL",
         "same_row": "%2$I = ($1).%2$I",
@@ -436,7 +461,8 @@ def _id_parts(watch: Watch) -> dict[str, str]:
         parts["lacks_tenant"] = (
             f" OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {name})"
         )
-        parts["same_row"] += in_format(f" AND {quoted(tenant.name)} = ($1).{quoted(tenant.name)}")
+        parts["same_row"] += " AND %3$I = ($1).%3$I"
+        parts["keys"] += f", {present_names[tenant.name]}"
     truncated = in_format(key(lambda name: f"to_jsonb({quoted(name)}) #>> '{{}}'"))
     composed = "".join(f"\n    {each}" for each in lines)
     return parts | {"composed": composed, "notifies": "false", "truncated": truncated, "truncated_key": truncated}
