@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import random
+import signal
 import sys
 import tempfile
 from collections.abc import AsyncIterator
@@ -91,12 +92,15 @@ class _SyncBench:
             for name, statement in _BACKLOGS.items():
                 receipt = await self._commit(statement)
                 print(f"{name}: {rows / await self._wait_s(receipt):.0f} changes a second")
-            async with self._worker():
+            async with self._worker() as other:
                 await self._until_compared()
+                other.send_signal(signal.SIGSTOP)  # so that the first worker takes the leases
+                await asyncio.sleep(1)
                 await self._commit("UPDATE documents SET public = true WHERE id <= 400")
                 while not await self._connection.fetch(_LEASES):  # noqa: ASYNC110 - another process takes them
                     await asyncio.sleep(0.001)
                 worker.kill()
+                other.send_signal(signal.SIGCONT)
                 receipt = await self._commit("DELETE FROM shares WHERE document = 1 AND person = 'v1'")
                 print(f"a revocation after kill -9 of one of two workers: {await self._wait_s(receipt):.1f} s")
 

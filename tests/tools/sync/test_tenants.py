@@ -41,6 +41,20 @@ def test_links_follow_their_entity_to_another_tenant(app, tenants):
     assert app.stored(b) == set()
 
 
+def test_a_backlog_of_several_tenants_is_delivered_whole_and_delays_no_new_change(app, tenants):
+    app.change(share("bob"))
+    documents = """INSERT INTO "Document" (id, org) SELECT n, chr(97 + n % 2) FROM generate_series(3, 1202) AS n"""
+    backlog = app.commit(
+        documents, """INSERT INTO "Share" SELECT n, 'cy', 'VIEWER' FROM generate_series(3, 1202) AS n"""
+    )
+    receipt = app.commit('DELETE FROM "Share" WHERE "docId" = 1')
+    with app.target() as target:
+        target.deliver(target.due_marks(wait_s=0))
+    assert (app.wait(receipt), app.wait(backlog)) == ("visible", "pending")
+    app.deliver()
+    assert [len(app.stored(each)) for each in tenants] == [601, 601]
+
+
 def test_a_deleted_user_loses_undeclared_grants_in_all_tenants(app, tenants):
     for each in tenants:
         app.client.using(tenant=each).write("document:9#guest@user:ann")

@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 import asyncpg
+from asyncpg.prepared_stmt import PreparedStatement
+from cachetools import LRUCache
 
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.config.postgres_warnings import foreign_uri
@@ -20,6 +22,7 @@ from ringward.storage.postgres.settings import place_of
 SCHEMA = "ringward_sync"
 
 _ROWS_AT_ONCE = 10_000
+_STATEMENTS_KEPT = 100
 # Each setting lasts for one transaction, so that a pooler may be in between. The outbox grows and shrinks a
 # thousandfold within seconds, so no plan is kept. The last three decide what a value's text is.
 _SETTINGS = f"""
@@ -62,6 +65,7 @@ class BlockingConnection:
         self._uri = uri
         self._loop = asyncio.new_event_loop()
         self._driver: PooledConnection | None = None
+        self._prepared: LRUCache[str, PreparedStatement] = LRUCache(_STATEMENTS_KEPT)
 
     @contextmanager
     def transaction(self, *, is_snapshot: bool = False, then: str = "") -> Iterator[None]:
@@ -73,6 +77,7 @@ class BlockingConnection:
         if self._driver is None or self._driver.is_closed():
             self._driver = self._run(connect_to_foreign(self._uri, "sync", SyncFailed))
             self._driver.is_time_limited = False
+            self._prepared.clear()
         driver = self._driver
         if is_snapshot:
             begin = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
@@ -83,6 +88,7 @@ class BlockingConnection:
             yield
             self._run(driver.execute("COMMIT"))
         except StatementFailed:
+            self._prepared.clear()  # a migration may have changed the type of a result
             self._run(driver.execute("ROLLBACK"))
             raise
         except BaseException:
@@ -97,7 +103,12 @@ class BlockingConnection:
     def fetch(self, statement: str, *values: object) -> Sequence[Any]:
         """Return the rows of a statement whose parameters are ``$1`` and so on."""
         assert self._driver
-        return self._run(self._driver.fetch(statement, *values))
+        # Behind a pooler, the next transaction may get a session that lacks the prepared statement.
+        if not (values and self._driver.is_direct):
+            return self._run(self._driver.fetch(statement, *values))
+        if statement not in self._prepared:
+            self._prepared[statement] = self._run(self._driver.prepare(statement))
+        return self._run(self._prepared[statement].fetch(*values))
 
     def stream(self, statement: str, *values: object) -> Iterator[Any]:
         """Yield any number of rows."""

@@ -32,12 +32,13 @@ _LOCK = (
 # The first two tables are those of the outbox. ``ringward_installation`` has one row.
 _TABLES = f"""
 CREATE TABLE {SCHEMA}.ringward_outbox (
-  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, entity text NOT NULL, changed_at float8,
+  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, entity text COLLATE "C" NOT NULL, changed_at float8,
   is_deleted boolean NOT NULL, due_at float8 NOT NULL, error text NOT NULL);
 CREATE INDEX ON {SCHEMA}.ringward_outbox (entity);
 CREATE INDEX ON {SCHEMA}.ringward_outbox (changed_at);
 CREATE INDEX ON {SCHEMA}.ringward_outbox (due_at);
-CREATE TABLE {SCHEMA}.ringward_leases (entity text PRIMARY KEY, holder text NOT NULL, ends_at float8 NOT NULL);
+CREATE TABLE {SCHEMA}.ringward_leases (
+  entity text COLLATE "C" PRIMARY KEY, holder text NOT NULL, ends_at float8 NOT NULL);
 CREATE INDEX ON {SCHEMA}.ringward_leases (ends_at);
 CREATE TABLE {SCHEMA}.ringward_tenants (tenant text PRIMARY KEY);
 CREATE TABLE {SCHEMA}.ringward_installation (
@@ -53,7 +54,8 @@ _PATH = f"SET search_path = pg_catalog, {SCHEMA}, pg_temp"
 # Only a plain index scan marks the entries of delivered marks as dead, so that the next poll skips them.
 _POLLING = f"{_PATH} SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = auto"
 # - ``due`` polls within the database, so that neither the triggers need NOTIFY, which serializes commits, nor the
-#   worker LISTEN, which no pooler carries. It takes the newest marks too, so that a backlog delays no new change.
+#   worker LISTEN, which no pooler carries. It returns the newest and the oldest marks in turns, so that a backlog
+#   delays no new change.
 # - A receipt has the id of a transaction and its time, which is that of its marks. Marks that replace them keep it.
 _FUNCTIONS = f"""
 CREATE OR REPLACE FUNCTION {SCHEMA}.expect(expected text) RETURNS void LANGUAGE plpgsql {_PATH} AS $$
@@ -72,13 +74,16 @@ BEGIN
   LOOP
     moment := extract(epoch FROM clock_timestamp());
     IF (SELECT min(due_at) FROM ringward_outbox) <= moment THEN
-      RETURN QUERY
-        (SELECT entity FROM ringward_outbox AS mark WHERE {_IS_DUE} ORDER BY id LIMIT most / 2) UNION
-        (SELECT entity FROM ringward_outbox AS mark WHERE {_IS_DUE} ORDER BY id DESC LIMIT most / 2);
+      RETURN QUERY SELECT entity FROM (
+        (SELECT entity, 2 * row_number() OVER (ORDER BY changed_at DESC ROWS CURRENT ROW) AS place
+         FROM ringward_outbox AS mark WHERE changed_at IS NOT NULL AND {_IS_DUE} ORDER BY changed_at DESC LIMIT most / 2) UNION ALL
+        (SELECT entity, 2 * row_number() OVER (ORDER BY id) + 1 FROM ringward_outbox AS mark
+         WHERE {_IS_DUE} ORDER BY id LIMIT most / 2)
+      ) AS both_ends GROUP BY entity ORDER BY min(place);
       EXIT WHEN FOUND;
     END IF;
     EXIT WHEN moment >= deadline;
-    PERFORM pg_sleep(least(0.1, greatest(0.004, 5 * (extract(epoch FROM clock_timestamp()) - moment))));
+    PERFORM pg_sleep(least(0.1, greatest(0.002, 5 * (extract(epoch FROM clock_timestamp()) - moment))));
   END LOOP;
 END $$;
 

@@ -18,7 +18,7 @@ from ringward.sdk.declarations import Declaration
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
 from ringward.sdk.outbox.leases import Heartbeat
-from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified
+from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified, unqualified
 from ringward.sdk.outbox.watches import UNPLACED, parts_of
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.sync.connections import SCHEMA, StatementFailed
@@ -29,7 +29,8 @@ from ringward.tools.sync.selects import tenants_by_id, tenants_of
 
 _log = logging.getLogger(__name__)
 
-_MARKS_FOR_TENANTS = 4 * BATCH_SIZE  # each tenant costs calls of its own, so a round takes more marks
+_MAX_PLACED = 10 * BATCH_SIZE
+_ROUND_S = 0.2  # then the remaining tenants wait, so that new marks are seen
 _SCHEMA_AGE_S = 2.0
 _RETRY_TYPE_S = 1.0
 _REPORT_TYPE_S = 5.0
@@ -73,26 +74,38 @@ class SyncTarget:
 
     def due_marks(self, *, wait_s: float) -> list[str]:
         """Return the names of some marks that are due and not being delivered, as soon as there are any."""
-        database = self.database
-        most = _MARKS_FOR_TENANTS if database.mapping.file.has_tenants else BATCH_SIZE
         now = time.monotonic()
         skipped = [kind for kind, (since, _) in self._unreadable.copy().items() if now < since + _RETRY_TYPE_S]
-        with database.transaction() as transaction:
-            return [each for (each,) in transaction.execute(f"SELECT {SCHEMA}.due(?, ?, ?)", [most, skipped, wait_s])]
+        with self.database.transaction() as transaction:
+            found = transaction.execute(f"SELECT {SCHEMA}.due(?, ?, ?)", [BATCH_SIZE, skipped, wait_s])
+        return [each for (each,) in found]
 
     def deliver(self, names: Sequence[str]) -> int:
         """Deliver marks, and return the number of relationships and attributes that have changed.
 
         Raises CallFailed and SyncFailed, unless only one tenant or one type is concerned.
         """
-        placed = [each for each in names if not parts_of(each)[1]]
-        # Deliver the rows of a transaction together, also if some of them named no tenant.
-        placed += self._place([each for each in names if parts_of(each)[1] == UNPLACED])
+        has_tenants = self.database.mapping.file.has_tenants
+        # Each tenant costs calls of its own. So in a backlog, find enough of its marks to fill them.
+        fills = has_tenants and len(names) > BATCH_SIZE // 2
+        unplaced = [each for each in names if parts_of(each)[1] == UNPLACED]
+        # Place first, so that the rows of a transaction are delivered together, also if some of them name no tenant.
+        placed = self._place({*unplaced, *(self._due_under(f"/{UNPLACED}:", _MAX_PLACED) if fills else ())})
         by_tenant = defaultdict(set)
-        for name in placed:
-            tenant, entity = split_name(name, has_tenants=self.database.mapping.file.has_tenants)
+        for name in (each for old in names for each in placed.get(old, [old]) if not parts_of(each)[1]):
+            tenant, entity = split_name(name, has_tenants=has_tenants)
             by_tenant[tenant].add(entity)
-        return sum(self._deliver(tenant, part) for tenant, each in by_tenant.items() for part in batches(sorted(each)))
+        changed = 0
+        deadline = time.monotonic() + _ROUND_S
+        for tenant, entities in by_tenant.items():
+            if fills:
+                entities.update(
+                    unqualified(each, tenant) for each in self._due_under(f":{tenant}/", BATCH_SIZE - len(entities))
+                )
+            changed += self._deliver(tenant, sorted(entities))
+            if time.monotonic() > deadline:
+                break
+        return changed
 
     def record_tenant(self, tenant: str, *, is_forced: bool = False) -> None:
         """Record that a tenant has been reached, so that it is compared even if the tables no longer name it.
@@ -170,23 +183,36 @@ class SyncTarget:
             waits = ((each, min(max(now - (each.changed_at or now), 1), _MAX_RETRY_TENANT_S)) for each in refused)
             tables.add_marks(transaction, (each._replace(due_at=now + wait_s) for each, wait_s in waits))
 
-    def _place(self, names: Sequence[str]) -> list[str]:
-        """Replace unplaced marks by marks with tenants, and return the names of those."""
-        placed: list[str] = []
+    def _due_under(self, infix: str, limit: int) -> list[str]:
+        """Return the names of some due marks that begin with a type and a text."""
+        statement = (
+            "SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at = 0 ORDER BY entity LIMIT ?"
+        )
+        after = infix[:-1] + chr(ord(infix[-1]) + 1)
+        names: list[str] = []
+        with self.database.transaction() as transaction:
+            for kind in self.database.declarations.keys() - self._unreadable.keys():
+                values = [kind + infix, kind + after, limit - len(names)]
+                names += (each for (each,) in transaction.execute(statement, values))
+        return names
+
+    def _place(self, names: Collection[str]) -> Mapping[str, Sequence[str]]:
+        """Replace unplaced marks by marks with tenants, and return the new names for each old one."""
+        database = self.database
+        placed = defaultdict(list)
         for kind, same in groupby(sorted(names), lambda each: parts_of(each)[0]):
             try:
-                database = self.database
                 with database.transaction() as transaction:
                     transaction.execute(database.file_check)
                     taken = [mark for part in batches(same) for mark in tables.take_marks(transaction, part)]
                     marks = [*_placed(transaction, database.declarations.get(kind), taken)]
-                    tables.add_marks(transaction, marks)
+                    tables.add_marks(transaction, (mark for _, mark in marks))
             except StatementFailed as error:
                 self._skip(kind, error)
             else:
-                placed += (each.entity for each in marks)
-        # The deletion of a shared row concerns every tenant. Such marks take their turns in later rounds.
-        return placed[:_MARKS_FOR_TENANTS]
+                for name, mark in marks:
+                    placed[name].append(mark.entity)
+        return placed
 
 
 def recorded_tenants(transaction: SyncTransaction) -> list[str]:
@@ -215,8 +241,10 @@ def split_name(name: str, *, has_tenants: bool) -> tuple[str, str]:
     return tenant, f"{kind}:{key}"
 
 
-def _placed(transaction: SyncTransaction, declaration: Declaration | None, marks: Collection[Mark]) -> Iterator[Mark]:
-    """Yield the marks with their tenants.
+def _placed(
+    transaction: SyncTransaction, declaration: Declaration | None, marks: Collection[Mark]
+) -> Iterator[tuple[str, Mark]]:
+    """Yield the old name and the new mark for each tenant of each mark.
 
     If an entity has left a tenant, the trigger of its own table has marked it there.
     """
@@ -230,4 +258,4 @@ def _placed(transaction: SyncTransaction, declaration: Declaration | None, marks
     for mark in marks:
         kind, _, name = parts_of(mark.entity)
         for tenant in [found[name]] if name in found else everywhere:
-            yield mark._replace(entity=qualified(f"{kind}:{name}", tenant))
+            yield mark.entity, mark._replace(entity=qualified(f"{kind}:{name}", tenant))
