@@ -119,6 +119,27 @@ def test_a_worker_with_an_outdated_file_takes_no_mark(app):
     assert "not the file that is installed" in app.command("run", "--tables", str(app.file), code=2)
 
 
+def test_a_worker_of_an_earlier_installation_takes_no_mark(app):
+    with app.target() as target:
+        app.command("uninstall")
+        app.install()
+        receipt = app.commit(share("ann", "BANNED"))
+        with pytest.raises(StatementFailed, match="another file"):
+            target.deliver(target.due_marks(wait_s=0))
+    assert app.wait(receipt) == "pending"
+
+
+def test_a_relation_that_has_just_been_added_is_not_refused(app):
+    app.install(FILE.replace("INVITED: null", "MUTED: muted"))
+    with app.target() as target:
+        app.commit(share("bob"))
+        target.deliver(target.due_marks(wait_s=0))
+        app.client.write_schema(SCHEMA.replace("relation guest", "relation muted @user relation guest"))
+        receipt = app.commit(share("cy", "MUTED"))
+        target.deliver(target.due_marks(wait_s=0))
+    assert app.wait(receipt) == "visible"
+
+
 def test_a_worker_for_another_tenant_is_refused(app):
     assert f"synced to the tenant '{app.tenant}'" in app.command("run", "--tenant", "other", code=2)
 

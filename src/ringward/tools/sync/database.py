@@ -12,7 +12,7 @@ from typing import Any
 
 from ringward.sdk.declarations import Declaration, Source
 from ringward.sdk.outbox.tables import literal
-from ringward.sdk.outbox.watches import Watch, digest
+from ringward.sdk.outbox.watches import Watch
 from ringward.tools.sync.connections import SCHEMA, BlockingConnection, Connections
 from ringward.tools.sync.mapping import SyncMapping
 from ringward.tools.sync.selects import select
@@ -53,12 +53,14 @@ class SyncDatabase:
     """Implements ``Database``, on any thread.
 
     Attributes:
+        stamp: Identifies the installation and its file.
         tenant: As in ``Transaction``.
         table_names: The tables whose triggers an installation removes, unless the file needs them.
     """
 
     connections: Connections
     mapping: SyncMapping
+    stamp: str = ""
     tenant: str = ""
     table_names: Collection[str] = ()
     install_step: str = INSTALL_STEP
@@ -77,7 +79,7 @@ class SyncDatabase:
     @property
     def file_check(self) -> str:
         """A statement that fails if another file has been installed."""
-        return f"SELECT {SCHEMA}.expect({literal(digest(self.mapping.file.document.text))})"
+        return f"SELECT {SCHEMA}.expect({literal(self.stamp)})"
 
     def stores(self, declaration: Declaration) -> bool:  # noqa: ARG002 - of the interface
         """Return True, since a file describes one database."""

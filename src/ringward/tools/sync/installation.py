@@ -10,7 +10,7 @@ from typing import NamedTuple
 from ringward.model.errors import InvalidRequest
 from ringward.sdk.outbox.tables import Mark, add_marks
 from ringward.sdk.outbox.triggers import installation as triggers
-from ringward.sdk.outbox.watches import ALL, digest
+from ringward.sdk.outbox.watches import ALL
 from ringward.tools.documents.documents import SourceDocument
 from ringward.tools.sync.connections import SCHEMA, BlockingConnection, Connections, SyncFailed
 from ringward.tools.sync.database import INSTALL_STEP, SyncDatabase, SyncTransaction
@@ -42,7 +42,7 @@ CREATE TABLE {SCHEMA}.ringward_leases (
 CREATE INDEX ON {SCHEMA}.ringward_leases (ends_at);
 CREATE TABLE {SCHEMA}.ringward_tenants (tenant text PRIMARY KEY);
 CREATE TABLE {SCHEMA}.ringward_installation (
-  format int PRIMARY KEY, owns_schema boolean NOT NULL, place text, file text, digest text, triggers jsonb,
+  format int PRIMARY KEY, owns_schema boolean NOT NULL, place text, file text, stamp text, triggers jsonb,
   search_path text, tenant text, seen_at float8, problems text[] NOT NULL DEFAULT '{{}}',
   compared_at float8, drift text[] NOT NULL DEFAULT '{{}}');
 GRANT USAGE ON SCHEMA {SCHEMA} TO PUBLIC;
@@ -60,7 +60,7 @@ _POLLING = f"{_PATH} SET enable_seqscan = off SET enable_bitmapscan = off SET ji
 _FUNCTIONS = f"""
 CREATE OR REPLACE FUNCTION {SCHEMA}.expect(expected text) RETURNS void LANGUAGE plpgsql {_PATH} AS $$
 BEGIN
-  IF NOT EXISTS (SELECT FROM ringward_installation WHERE digest = expected) THEN
+  IF NOT EXISTS (SELECT FROM ringward_installation WHERE stamp = expected) THEN
     RAISE 'another file has been installed' USING ERRCODE = '{OTHER_FILE}';
   END IF;
 END $$;
@@ -76,7 +76,8 @@ BEGIN
     IF (SELECT min(due_at) FROM ringward_outbox) <= moment THEN
       RETURN QUERY SELECT entity FROM (
         (SELECT entity, 2 * row_number() OVER (ORDER BY changed_at DESC ROWS CURRENT ROW) AS place
-         FROM ringward_outbox AS mark WHERE changed_at IS NOT NULL AND {_IS_DUE} ORDER BY changed_at DESC LIMIT most / 2) UNION ALL
+         FROM ringward_outbox AS mark WHERE changed_at IS NOT NULL AND {_IS_DUE}
+         ORDER BY changed_at DESC LIMIT most / 2) UNION ALL
         (SELECT entity, 2 * row_number() OVER (ORDER BY id) + 1 FROM ringward_outbox AS mark
          WHERE {_IS_DUE} ORDER BY id LIMIT most / 2)
       ) AS both_ends GROUP BY entity ORDER BY min(place);
@@ -135,8 +136,10 @@ DROP FUNCTION IF EXISTS {SCHEMA}.expect, {SCHEMA}.due, {SCHEMA}.receipt, {SCHEMA
 DROP TABLE {SCHEMA}.ringward_outbox, {SCHEMA}.ringward_leases, {SCHEMA}.ringward_tenants,
   {SCHEMA}.ringward_installation;
 """
+# The stamp is random, since a worker that has outlived an installation must claim the tenant of the next one first.
 _SAVE = f"""
-UPDATE ringward_installation SET place = $1, file = $2, digest = $3,
+UPDATE ringward_installation SET place = $1, file = $2,
+  stamp = CASE WHEN file = $2 THEN stamp ELSE gen_random_uuid()::text END,
   search_path = (SELECT string_agg(quote_ident(name), ', ') FROM unnest(current_schemas(false)) AS name),
   problems = '{{}}', triggers = (
     SELECT jsonb_object_agg(tgname, format('%s.%I', relnamespace::regnamespace, relname))
@@ -192,7 +195,7 @@ def install(connections: Connections, file: SyncFile, *, abandons: bool) -> Sync
         triggers.install(database, transaction)
         if problem := triggers.audit(database, transaction).text:
             raise SyncFailed(problem)
-        connection.fetch(_SAVE, file.document.place, file.document.text, digest(file.document.text))
+        connection.fetch(_SAVE, file.document.place, file.document.text)
         # A migration may have changed values without firing a trigger.
         add_marks(transaction, [Mark(COMPARISON, time.time())])
     return mapping
@@ -243,8 +246,10 @@ def open_installed(connections: Connections) -> SyncDatabase:
     with connection.transaction(is_snapshot=True):
         file = read_sync_file(read_installation(connection).document)
         # With another role or address, the same names could mean other tables.
-        connection.fetch("SELECT set_config('search_path', search_path, true) FROM ringward_installation")
-        return SyncDatabase(connections, read_mapping(connection, file))
+        ((stamp, _),) = connection.fetch(
+            "SELECT stamp, set_config('search_path', search_path, true) FROM ringward_installation"
+        )
+        return SyncDatabase(connections, read_mapping(connection, file), stamp)
 
 
 def claim_tenant(database: SyncDatabase, tenant: str) -> None:

@@ -147,8 +147,11 @@ class SyncTarget:
         return len(result.differences)
 
     def _members_of(self, delivery: SyncDelivery) -> Collection[str]:
+        """Return the members of the tenant's schema. Only a fresh schema is a reason to refuse a row."""
         read_at, members = self._members.get(delivery.database.tenant, (-inf, ()))
-        if not members or time.monotonic() > read_at + _SCHEMA_AGE_S:
+        declarations = delivery.database.declarations.items()
+        needed = (f"{kind}.{source.name}" for kind, each in declarations for source in each.sources)
+        if time.monotonic() > read_at + _SCHEMA_AGE_S or any(each not in members for each in needed):
             members = delivery.stored.members()
             self._members[delivery.database.tenant] = time.monotonic(), members
         return members
