@@ -185,7 +185,7 @@ vscode: editors/vscode/node_modules/.package-lock.json ## check and package edit
 # Keeps the versions that are pinned already, unless ARGS has --upgrade or --upgrade-package NAME. pip refuses a hashed lock that
 # lacks an extra which one of its packages asks for, hence --no-strip-extras.
 LOCK = $(UV) pip compile --quiet --generate-hashes --no-strip-extras --no-emit-index-url --no-header --universal \
-	--python-version 3.11 $(ARGS)
+	--python-version 3.14 $(ARGS)
 
 lock: ## pin what pyproject.toml and the requirements.in files name; needs uv
 	$(LOCK) pyproject.toml -o requirements.txt

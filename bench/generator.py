@@ -228,7 +228,7 @@ def _receive(process: subprocess.Popen[bytes]) -> Any:
     assert process.stdout is not None
     try:
         return pickle.load(process.stdout)  # noqa: S301 - from a process of this module
-    except (EOFError, pickle.UnpicklingError):
+    except EOFError, pickle.UnpicklingError:
         return GeneratorFailed(f"a load generator ended with exit code {process.wait()}")
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, Protocol, TypeAlias, runtime_checkable
+from typing import Literal, NamedTuple, Protocol, runtime_checkable
 
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context, Question
@@ -22,7 +22,7 @@ BATCH = 500
 NO_SOCKET = "NO_SOCKET"
 """The status of a request for which this machine had no file descriptor or port left."""
 
-Feature: TypeAlias = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"]
+type Feature = Literal["permify-api", "rest", "authzen", "restart", "index", "times", "changes", "import"]
 """A capability that only some systems have.
 
     permify-api  Permify's gRPC API. Systems without it get only plain checks, entity lookups and tuple writes.
@@ -146,11 +146,11 @@ class Write:
     is_conditional: bool = False
 
 
-Operation: TypeAlias = Check | BulkCheck | SubjectPermission | LookupEntities | LookupSubjects | Write
-Answer: TypeAlias = bool | tuple[bool, ...] | frozenset[str] | None
+type Operation = Check | BulkCheck | SubjectPermission | LookupEntities | LookupSubjects | Write
+type Answer = bool | tuple[bool, ...] | frozenset[str] | None
 """The result of a check or bulk check, the ids or allowed permissions that were found, or None for a write."""
 
-Reply: TypeAlias = Sequence[bytes]
+type Reply = Sequence[bytes]
 """The messages of a response: several for a stream, one otherwise."""
 
 

@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from itertools import count
-from typing import TypeAlias
 
 from ringward.bench.generator import LoadGenerator
 from ringward.bench.load.load import WRONG, Schedule
@@ -21,7 +20,7 @@ _TRIALS = 4  # they narrow a range of rates to a sixteenth
 _MAX_HALVINGS = 4  # of a first rate that fails
 _MAX_SLOW_SHARE = 0.01
 
-_Passes: TypeAlias = Callable[[float], Awaitable[bool]]
+type _Passes = Callable[[float], Awaitable[bool]]
 
 
 async def highest_rate(generator: LoadGenerator, schedule: Schedule, *, ceiling_per_s: float, p99_ms: float) -> float:

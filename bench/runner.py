@@ -15,7 +15,7 @@ from dataclasses import replace
 from itertools import groupby, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from ringward.bench.cpu_limit import CpuLimitUnavailable, limited_cpu
 from ringward.bench.generator import GeneratorFailed, LoadGenerator
@@ -49,14 +49,12 @@ from ringward.tools.local.programs import NotStarted
 
 _MAX_DIFFERENCES = 5  # shown for each workload
 _CALLERS_BESIDE = 4  # for the unmeasured operations of ``Workload.beside``
-_Endpoints: TypeAlias = Mapping[BenchSystem, BenchEndpoint]
+type _Endpoints = Mapping[BenchSystem, BenchEndpoint]
 # A track is one workload on one system, and gives one row. The number is the position of the workload in its series.
-_Track: TypeAlias = tuple[BenchSystem, int]
-_Tracks: TypeAlias = Mapping[_Track, Workload]
-_Generator: TypeAlias = LoadGenerator | H2load | NeighbourLoad
+type _Track = tuple[BenchSystem, int]
+type _Tracks = Mapping[_Track, Workload]
+type _Generator = LoadGenerator | H2load | NeighbourLoad
 _FAILURES = (RequestFailed, GeneratorFailed, H2loadFailed, MetricsUnavailable, IndexNotLoaded, CpuLimitUnavailable)
-
-T = TypeVar("T")
 
 
 class RunProgress(Protocol):
@@ -457,7 +455,7 @@ async def _load_beside(workload: Workload, endpoint: BenchEndpoint) -> AsyncIter
             await all_results(callers)
 
 
-def _rotated(items: Iterable[T], places: int) -> Sequence[T]:
+def _rotated[T](items: Iterable[T], places: int) -> Sequence[T]:
     rotated = deque(items)
     rotated.rotate(-places)
     return rotated

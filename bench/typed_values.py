@@ -11,9 +11,7 @@ import math
 import types
 from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, fields, is_dataclass
-from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
-
-T = TypeVar("T")
+from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
 _NAMES = {str: "text", int: "a whole number", float: "a number", bool: "true or false", type(None): "nothing"}
 
@@ -22,7 +20,7 @@ class UnexpectedValue(ValueError):
     """A value does not have the declared type; the message says where it is."""
 
 
-def to_dataclass(kind: type[T], value: object, place: str) -> T:
+def to_dataclass[T](kind: type[T], value: object, place: str) -> T:
     """Convert a table to a dataclass.
 
     Fields may be dataclasses, sequences, mappings with string keys, literals, strings, numbers, booleans, None, and

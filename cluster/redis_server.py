@@ -85,8 +85,7 @@ class RedisServer:
     async def connected(self, connect_s: float) -> AsyncIterator[Redis]:
         """Provide a client that connects on first use, and reconnects once after a lost connection.
 
-        Use it within ``request``, which sets the timeout. The driver's own timeout is based on ``wait_for``, which
-        before Python 3.12 loses a cancellation that arrives together with the result.
+        Use it within ``request``, which sets the timeout.
 
         Raises Misconfigured if the CA can't be read.
         """

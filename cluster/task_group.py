@@ -5,9 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 @asynccontextmanager
@@ -42,7 +39,7 @@ async def kept_running(*loops: Callable[[], Awaitable[None]]) -> AsyncIterator[N
                 task.cancel()
 
 
-async def all_results(work: Iterable[Awaitable[T]]) -> Sequence[T]:
+async def all_results[T](work: Iterable[Awaitable[T]]) -> Sequence[T]:
     """Run awaitables concurrently, and return their results in order.
 
     Raises the first error, once all have ended.

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from functools import cached_property, partial
 from itertools import chain
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 from weakref import finalize, ref
 
 from ringward.engine.planner import joined_wanted, plan_predicates
@@ -40,8 +40,6 @@ _PART_BYTES = 300  # the overhead of a part: its key, and its entry in a dict
 _UNDECLARED = RelationTarget("")  # stands for all subjects that no relation mentions; no entity has an empty name
 
 _ANY_PREDICATE = ("", "")
-
-T = TypeVar("T")
 
 
 class _SubjectPlan(NamedTuple):
@@ -159,7 +157,7 @@ class Plan:
             self._grow(derived_bytes(whole))
         return whole
 
-    def derived(self, make: Callable[..., T], *arguments: Hashable) -> T:
+    def derived[T](self, make: Callable[..., T], *arguments: Hashable) -> T:
         """Return ``make(plan, *arguments)``, cached as a part of this plan.
 
         The value must be plain data that does not refer to the plan.

@@ -5,13 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Hashable
 from functools import partial
-from typing import Generic, TypeVar
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 
-class ThreadJobs(Generic[K, V]):
+class ThreadJobs[K: Hashable, V]:
     """The jobs in progress, by key, for use from one event loop.
 
     A thread cannot be cancelled, so a job outlives its callers and its result is kept all the same. Otherwise callers

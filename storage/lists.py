@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from itertools import compress
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.storage.reads import (
     EntitiesHolding,
@@ -24,8 +24,6 @@ from ringward.storage.reads import (
     WithSeveral,
 )
 
-Q = TypeVar("Q")
-
 _MIN_PORTION = 4
 
 
@@ -36,7 +34,7 @@ class RunQuery(NamedTuple):
     shared: tuple[str, str, str, str]
 
 
-class SortedRun(Generic[Q]):
+class SortedRun[Q]:
     """A sorted source of ids.
 
     Attributes:
@@ -96,7 +94,7 @@ class ListStatements(NamedTuple):
                 return [SortedRun(query, entity_type, beyond)]
 
 
-class Merge(Generic[Q]):
+class Merge[Q]:
     """Merges runs into a list of about ``about`` ids.
 
     In each round, the caller reads ``portion`` ids of each pending run, passes them to ``add``, and calls

@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import TypeVar
 
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
 from ringward.storage.base import Storage
 from ringward.storage.reads import AttributeFilter, DataFilter, Page, PageRequest, TupleFilter, filter_for
-
-T = TypeVar("T")
 
 _PAGE_SIZE = 400
 
@@ -46,7 +43,7 @@ async def matching_tuples(
                 yield row
 
 
-async def pages(read: Callable[[PageRequest], Awaitable[Page[T]]]) -> AsyncGenerator[Sequence[T]]:
+async def pages[T](read: Callable[[PageRequest], Awaitable[Page[T]]]) -> AsyncGenerator[Sequence[T]]:
     """Yield the items of each page of a list, and let other work run in between."""
     token: str | None = ""
     while token is not None:

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, AttributeValue
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple, SubjectRef
-
-T = TypeVar("T")
 
 # --- facts about one entity, for checks ---
 
@@ -220,7 +218,7 @@ class PageRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Page(Generic[T]):
+class Page[T]:
     """Part of a list, and the token of the next page; the token is empty on the last page."""
 
     items: Sequence[T]

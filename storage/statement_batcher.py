@@ -14,20 +14,15 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Generic, TypeVar
 
 from ringward.model.current_call import is_writer_lost, waiting_for
 from ringward.model.errors import AuthzError
 
-K = TypeVar("K")
-Q = TypeVar("Q")
-A = TypeVar("A")
-
-Ask = Callable[[Sequence[Q]], Awaitable[Sequence[A] | None]]
+type Ask[Q, A] = Callable[[Sequence[Q]], Awaitable[Sequence[A] | None]]
 """Returns an answer for each question, in order; None if the answers are too large for one statement."""
 
 
-class _BatchWaiter(Generic[Q, A]):
+class _BatchWaiter[Q, A]:
     """The questions of one queued caller.
 
     Attributes:
@@ -48,7 +43,7 @@ class _BatchLeader:
 _LEAD = _BatchLeader()
 
 
-class StatementBatcher(Generic[Q, A]):
+class StatementBatcher[Q, A]:
     """Combines questions that one statement can answer: reads of one tenant at one snapshot, or heads.
 
     Args:
@@ -181,7 +176,7 @@ class StatementBatcher(Generic[Q, A]):
             self._take_lead_back()
 
 
-class KeyedStatementBatcher(Generic[K, Q, A]):
+class KeyedStatementBatcher[K, Q, A]:
     """Keeps a ``StatementBatcher`` for each key that has callers."""
 
     def __init__(
@@ -218,5 +213,5 @@ class KeyedStatementBatcher(Generic[K, Q, A]):
                 del self._batchers[place]
 
 
-def _still_waiting(waiters: Sequence[_BatchWaiter[Q, A]]) -> list[_BatchWaiter[Q, A]]:
+def _still_waiting[Q, A](waiters: Sequence[_BatchWaiter[Q, A]]) -> list[_BatchWaiter[Q, A]]:
     return [waiter for waiter in waiters if not waiter.outcome.done()]

@@ -5,14 +5,11 @@ from __future__ import annotations
 import base64
 import binascii
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from ringward.model.errors import ErrorCode, InvalidRequest
 from ringward.model.turns import in_slices
 from ringward.storage.reads import Page
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 _ROWS_PER_SLICE = 200
 
@@ -49,7 +46,9 @@ def row_id_of(token: str) -> int:
     return int(text)
 
 
-async def page_of_rows(rows: Sequence[tuple[Any, ...]], size: int, *, make: Callable[[tuple[Any, ...]], T]) -> Page[T]:
+async def page_of_rows[T](
+    rows: Sequence[tuple[Any, ...]], size: int, *, make: Callable[[tuple[Any, ...]], T]
+) -> Page[T]:
     """Return a page as ``page_of`` does, for rows that start with their id, and let the event loop run meanwhile.
 
     Args:
@@ -61,7 +60,7 @@ async def page_of_rows(rows: Sequence[tuple[Any, ...]], size: int, *, make: Call
     return Page(items, token_of(str(rows[size][0])) if len(rows) > size else "")
 
 
-def page_of(rows: Sequence[R], size: int, *, make: Callable[[R], T], start: Callable[[R], object]) -> Page[T]:
+def page_of[R, T](rows: Sequence[R], size: int, *, make: Callable[[R], T], start: Callable[[R], object]) -> Page[T]:
     """Return the first ``size`` rows as a page; one more row means that there is a next page.
 
     Args:

@@ -65,7 +65,7 @@ class TypeRange(NamedTuple):
         holes = sorted(map(cls.only, entity_types))
         firsts = [ALL_TYPES.first, *(hole.end for hole in holes)]
         ends = [*(hole.first for hole in holes), ALL_TYPES.end]
-        return [*map(cls, firsts, ends)]
+        return [*map(cls, firsts, ends, strict=True)]
 
 
 ALL_TYPES = TypeRange()
@@ -168,7 +168,7 @@ class VersionPage(NamedTuple):
         """Return the rows."""
         rows: list[Any] = [*zip(*map(self.texts, range(6)), *map(unpack_ids, self[6:]), strict=True)]
         # Only attributes have an empty subject type.
-        attributes = [(*row[:3], value_of_text(row[4]), *row[6:]) for row in rows if not row[3]]
+        attributes: list[Any] = [(*row[:3], value_of_text(row[4]), *row[6:]) for row in rows if not row[3]]
         return Versions([row for row in rows if row[3]] if attributes else rows, attributes)
 
     def raised(self, by: int) -> VersionPage:

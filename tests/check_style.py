@@ -91,15 +91,6 @@ def test_only_a_swap_assigns_several_values_at_once(modules):
     assert packed == []
 
 
-def test_a_group_with_a_possessive_quantifier_is_atomic(modules):
-    """Write ``(?>a|b)*+``. In Python 3.11.2, ``(?:a|b)*+`` can keep what a failed repetition has matched."""
-    wrong = []
-    for path in modules:
-        lines = path.read_text("utf-8").splitlines()
-        wrong += [line for line in lines if len(re.findall(r"(?<!\()\)[*+?]\+", line)) > line.count("(?>")]
-    assert wrong == []
-
-
 def test_the_modules_of_the_crate_have_no_import_cycle():
     """The files in a module's folder count as that module."""
     source = ROOT / "native/src"

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from itertools import count, islice
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from ringward.bench.load.saturation import SaturationMeter
 from ringward.bench.load.timer import PreciseTimer
@@ -58,7 +58,7 @@ _COUNTED_LOAD_TIMEOUT_S = 600.0  # the time limit for a fixed number of requests
 _LEAD_S = 0.02  # from setting up an open loop to its first request
 
 Arrivals = Literal["poisson", "constant"]
-Call: TypeAlias = tuple[Operation, Request]
+type Call = tuple[Operation, Request]
 
 
 class Phase(NamedTuple):

@@ -11,7 +11,6 @@ from contextlib import AsyncExitStack, ExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import TypeAlias
 
 from ringward.bench.node_metrics import MetricsUnavailable
 from ringward.bench.operations import RequestFailed
@@ -51,7 +50,7 @@ _MEDIUM_SIZE = 5_000_000
 _IMPORTED = 1_000_000
 _RATE_PER_S = 500.0
 
-_Figures: TypeAlias = AsyncGenerator[tuple[RingwardSystem, Mapping[str, float]], None]
+type _Figures = AsyncGenerator[tuple[RingwardSystem, Mapping[str, float]]]
 
 
 class LargeTenantRunner:

@@ -18,7 +18,7 @@ from http import HTTPStatus
 from importlib.util import find_spec
 from itertools import cycle
 from tempfile import NamedTemporaryFile
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 import grpc.aio
 import httptools
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from ringward import _native as native
     from ringward.transport.native import NativeTransport
 
-C = TypeVar("C")
 
 _HOST_AND_PORT = re.compile(r"(?!unix:)(\[[0-9a-fA-F:.]+]|[\w.-]+):\d+", re.ASCII)
 _OUT_OF_SOCKETS = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL)
@@ -115,7 +114,7 @@ def _tls_context(access: NodeAccess) -> ssl.SSLContext:
     return context
 
 
-class _GrpcChannels(Generic[C]):
+class _GrpcChannels[C]:
     def __init__(self, channels: Sequence[C]) -> None:
         self._all = channels
         self._in_turn = cycle(channels)

@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from itertools import cycle, groupby
 from pathlib import Path
-from typing import Any, Literal, TypeVar, assert_never
+from typing import Any, Literal, assert_never
 from urllib.parse import quote
 
 from google.protobuf import json_format
@@ -65,8 +65,6 @@ _LOOKUPS: Mapping[str, tuple[Any, Any]] = {
     "/base.v1.Permission/LookupSubject": (pb.PermissionLookupSubjectRequest, pb.PermissionLookupSubjectResponse),
 }
 _PAGES_PER_WRITE = 10  # a write costs more than a page, and its CPU time counts as the lookup's
-
-M = TypeVar("M", bound=Message)
 
 
 def permify(where: Path | str) -> PeerProgram:
@@ -253,7 +251,7 @@ class PermifyEndpoint:
         )
         return Request("/ringward.v1.Changes/Apply", request.SerializeToString())
 
-    def _decode(self, kind: type[M], reply: Reply) -> M:
+    def _decode[M: Message](self, kind: type[M], reply: Reply) -> M:
         body = only_message(reply)
         try:
             return kind.FromString(body) if self.transport == "grpc" else json_format.Parse(body, kind())

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import Protocol, TypeAlias, TypeVar
+from typing import Protocol
 
 from ringward.bench.node_metrics import read_cache_counts, read_check_counts, read_metric
 from ringward.bench.operations import (
@@ -50,11 +50,9 @@ _CALLERS = 4
 _BATCHES_BEFORE_ANALYSIS = 4
 _START_TIMEOUT_S = 60.0
 
-Load: TypeAlias = Callable[[Dataset], Awaitable[BenchEndpoint]]
-StartPostgres: TypeAlias = Callable[[], PostgresServer]
+type Load = Callable[[Dataset], Awaitable[BenchEndpoint]]
+type StartPostgres = Callable[[], PostgresServer]
 """Starts the PostgreSQL server of the run with the first call, and returns it."""
-
-T = TypeVar("T")
 
 
 class Restart(Protocol):
@@ -73,7 +71,7 @@ class BulkImport(Protocol):
         """Return the number of stored relationships."""
 
 
-PrepareImport: TypeAlias = Callable[[Dataset, Iterable[RelationTuple], Path], Awaitable[BulkImport]]
+type PrepareImport = Callable[[Dataset, Iterable[RelationTuple], Path], Awaitable[BulkImport]]
 """Stores a dataset, and prepares the import of more rows.
 
 It writes them to a file in the folder, unless an earlier call has. So a folder must always get the same rows.
@@ -260,7 +258,7 @@ async def send_writes(connection: BenchConnection, requests: Iterator[Request], 
             await database.analyse()
 
 
-def batches(items: Iterable[T]) -> Iterator[tuple[T, ...]]:
+def batches[T](items: Iterable[T]) -> Iterator[tuple[T, ...]]:
     """Yield the items in order, ``BATCH`` at a time."""
     remaining = iter(items)
     while batch := tuple(islice(remaining, BATCH)):
@@ -279,7 +277,7 @@ async def send_all(connection: BenchConnection, requests: Iterator[Request]) -> 
             for _ in range(_CALLERS):
                 group.create_task(send_some())
     except ExceptionGroup as failed:
-        # Callers catch a plain RequestFailed. Raised in ``except*``, Python 3.11.2 would wrap it in a group again.
+        # Callers catch a plain RequestFailed.
         raise failed.exceptions[0] from None
 
 

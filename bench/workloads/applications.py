@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import groupby, islice
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 
 from ringward.bench.operations import BATCH, Write
 from ringward.bench.workloads.drive import DRIVE_SCHEMA, PERMISSIONS, DriveData
@@ -84,7 +84,7 @@ entity record {
 }
 """
 
-Fact: TypeAlias = RelationTuple | Attribute
+type Fact = RelationTuple | Attribute
 
 _CREATED_SINGLY = 2_000  # at most this many resources, in all tenants together, get a write of their own
 

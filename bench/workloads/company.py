@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count, islice, product
-from typing import ClassVar, Literal, TypeAlias
+from typing import ClassVar, Literal
 
 from ringward.bench.operations import Check, Operation, Write
 from ringward.bench.systems.system import batches
@@ -31,7 +31,7 @@ entity folder {
 }
 """
 
-Audience: TypeAlias = Literal["team", "500-teams", "all"]
+type Audience = Literal["team", "500-teams", "all"]
 """The groups that a folder is shared with."""
 
 _TEAMS = 2_000

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ringward.bench.operations import (
     BulkCheck,
@@ -30,7 +30,7 @@ BULK = 50
 PARTS = 8
 """The number of parts of an application's questions. Part 0 is for repeated checks, samples and the warm-up."""
 
-NewKind: TypeAlias = Literal["check", "created", "rule", "contextual-tuples", "bulk", "subject-permission"]
+type NewKind = Literal["check", "created", "rule", "contextual-tuples", "bulk", "subject-permission"]
 
 _SAMPLE = 100
 _LARGE_SAMPLE = 10  # the sample size for requests with many results

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ringward.bench.operations import Check, Operation
 from ringward.model.check import Question
@@ -47,7 +47,7 @@ entity folder {
 }
 """
 
-Shape: TypeAlias = Literal["nesting", "wide-group", "fan-out"]
+type Shape = Literal["nesting", "wide-group", "fan-out"]
 
 _CHAINS = 200
 _VIEWERS_OF_CHAINS = 500

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from cachetools import LRUCache
 
-from ringward.cluster.invoker.renamed_requests import R, in_own_names
+from ringward.cluster.invoker.renamed_requests import Request, in_own_names
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import Tenants
 from ringward.engine.thread_jobs import ThreadJobs
@@ -43,7 +43,7 @@ class RequestFitter:
         self._is_grant: LRUCache[_MisfitShape, bool] = LRUCache(_MAX_SHAPES)
         self._judging: ThreadJobs[_MisfitShape, bool] = ThreadJobs()
 
-    def fit_now(self, request: R, at: ResolvedRequest) -> R | None:
+    def fit_now[R: Request](self, request: R, at: ResolvedRequest) -> R | None:
         """Return a request as the engine needs it; None if other versions must be read first.
 
         Raises NotFound or InvalidRequest, naming the row, for a context that does not fit, and as ``in_own_names``.
@@ -59,7 +59,7 @@ class RequestFitter:
                 raise misfit.error
         return _without(misfits, request)
 
-    async def fit(self, request: R, at: ResolvedRequest) -> R:
+    async def fit[R: Request](self, request: R, at: ResolvedRequest) -> R:
         """Do as ``fit_now`` does, and read other versions if that is needed."""
         request = in_own_names(request, at)
         if not (misfits := _misfits_of(request, at)):
@@ -74,7 +74,7 @@ class RequestFitter:
                 raise misfit.error
         return _without(misfits, request)
 
-    def _shape_of(self, misfit: Misfit, request: R, at: ResolvedRequest) -> _MisfitShape:
+    def _shape_of[R: Request](self, misfit: Misfit, request: R, at: ResolvedRequest) -> _MisfitShape:
         row = misfit.row
         if isinstance(row, Attribute):
             row = row._replace(entity_id="", value=row.value._replace(value=row.value.kind.zero))
@@ -84,7 +84,7 @@ class RequestFitter:
         return _MisfitShape(request.tenant, head.schema_version if head else at.state.schema_version, row)
 
 
-def _misfits_of(request: R, at: ResolvedRequest) -> Sequence[Misfit]:
+def _misfits_of[R: Request](request: R, at: ResolvedRequest) -> Sequence[Misfit]:
     """Return the contextual rows that the version does not admit; raise at once for one that restricts in it."""
     context = request.context
     if not (context.tuples or context.attributes):
@@ -92,7 +92,7 @@ def _misfits_of(request: R, at: ResolvedRequest) -> Sequence[Misfit]:
     return contextual_misfits(at.plan.schema, at.plan.restrictions, context)
 
 
-def _without(misfits: Sequence[Misfit], request: R) -> R:
+def _without[R: Request](misfits: Sequence[Misfit], request: R) -> R:
     left_out = {misfit.row for misfit in misfits}
     context = request.context
     tuples = tuple(row for row in context.tuples if row not in left_out)

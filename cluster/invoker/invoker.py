@@ -19,7 +19,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, question_key, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, results_of
@@ -45,8 +44,6 @@ from ringward.model.current_call import EXACT, StalenessBound, current_call
 from ringward.model.errors import REQUEST_ERRORS, Unavailable
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
-
-T = TypeVar("T")
 
 CHEAP_STEPS = 100
 """The number of search steps that cost about as much as forwarding a check to an owner that has it cached."""
@@ -380,7 +377,7 @@ class Invoker:
             await self.resolver.refresh([tenant], bound)
         return arrived
 
-    async def exact_answer(
+    async def exact_answer[T](
         self, request: RoutedRequest, bound: StalenessBound, call: Callable[[str, Offer], PeerCall[T]]
     ) -> T | None:
         """Return a peer's exact answer if this node has lost the writer; None if it has not, or no peer gives one.
@@ -415,7 +412,7 @@ class Invoker:
             raise Unavailable(f"this node has lost the writer, and {ahead[0]} has newer data; send the call there")
         return arrived
 
-    def rerouting(self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def rerouting[T](self, bound: StalenessBound, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Run work that routes and answers a call, and run it again if only peers may be able to answer by now."""
         return self.tenants.retry_on_outage(work) if self.router and bound.outage_s else work()
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import chain
-from typing import TypeVar
 
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
@@ -21,10 +20,9 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.storage.renames.twins import names_in
 
 Request = CheckRequest | EntitiesRequest | SubjectsRequest | ExpandRequest
-R = TypeVar("R", bound=Request)
 
 
-def in_own_names(request: R, at: ResolvedRequest) -> R:
+def in_own_names[R: Request](request: R, at: ResolvedRequest) -> R:
     """Return a request with the names of its version.
 
     Raises NotFound, naming the rename, for a name that was dropped.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator, Sequence
-from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from ringward.cluster.invoker.state.offers import Offer
 from ringward.cluster.invoker.state.state import State
@@ -13,9 +13,6 @@ from ringward.engine.decisions import Decision, Reason
 from ringward.model.check import CheckAnswer, CheckRequest
 from ringward.model.current_call import current_call
 from ringward.model.errors import AuthzError
-
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
 
 
 class CheckResults(NamedTuple):
@@ -41,7 +38,7 @@ class CheckResults(NamedTuple):
         return self.reasons[number] if self.reasons else None
 
 
-class ReadResult(NamedTuple, Generic[T]):
+class ReadResult[T](NamedTuple):
     """The response to a lookup or an expansion, with its state."""
 
     response: T
@@ -55,7 +52,7 @@ class WriterStatus(NamedTuple):
     head_age_s: float
 
 
-class PeerCall(Protocol[T_co]):
+class PeerCall[T](Protocol):
     """A call to another node.
 
     Its methods run in the context of the client's call.
@@ -70,7 +67,7 @@ class PeerCall(Protocol[T_co]):
             message: The serialized request, if the caller has it already.
         """
 
-    def result(self) -> T_co | None:
+    def result(self) -> T | None:
         """Return the result of a call that has ended; None if this node must answer.
 
         Raises the error of a peer if this node cannot answer instead: its ClockUncertain, or under ``exact_offer`` any
@@ -81,7 +78,7 @@ class PeerCall(Protocol[T_co]):
         """Tell the peer to stop, unless the call has ended."""
 
 
-class PendingResult(Generic[T]):
+class PendingResult[T]:
     """An awaitable result that needs I/O.
 
     It is the answer of ``peer``, if there is a peer and it answers, and otherwise the result of ``here``. Nothing
@@ -105,7 +102,7 @@ class PendingResult(Generic[T]):
         return await peer_answer(peer) or await self.here()
 
 
-async def peer_answer(call: PeerCall[T], left_s: float | None = None) -> T | None:
+async def peer_answer[T](call: PeerCall[T], left_s: float | None = None) -> T | None:
     """Send a call, and return its result; None if the peer gives no answer.
 
     Args:
@@ -121,7 +118,7 @@ async def peer_answer(call: PeerCall[T], left_s: float | None = None) -> T | Non
     return call.result()
 
 
-async def completed(result: T | PendingResult[T]) -> T:
+async def completed[T](result: T | PendingResult[T]) -> T:
     """Return a result, awaiting it if it is pending."""
     return await result if isinstance(result, PendingResult) else result
 

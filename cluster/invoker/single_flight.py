@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Generic, TypeVar
 
 from ringward.model.errors import AuthzError
 
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
-
-class SingleFlight(Generic[K, V]):
+class SingleFlight[K: Hashable, V]:
     """Tracks the evaluations in progress by key, so that callers with equal keys share one.
 
     No task is started: the first caller evaluates, and the others wait for it. If the first caller is cancelled, one of

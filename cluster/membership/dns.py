@@ -152,12 +152,6 @@ async def _resolve(query: DnsQuery) -> DnsAnswer:
         raise AssertionError("a query has names")
     except (DNSException, OSError) as error:
         raise Unavailable(f"membership backend {query.shown}: {str(error) or type(error).__name__}") from error
-    finally:
-        # dnspython uses ``asyncio.wait_for``, which in Python 3.11 drops a cancellation that arrives with the answer.
-        # The node would then go on resolving, and never finish its shutdown.
-        task = asyncio.current_task()
-        if task is not None and task.cancelling():
-            raise asyncio.CancelledError
 
 
 def _resolver(query: DnsQuery) -> Resolver:

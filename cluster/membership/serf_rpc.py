@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import msgpack
 
@@ -25,7 +25,7 @@ _MAX_REPLY_BYTES = 64 << 20  # a member takes some 400 bytes
 _WITH_BODY = frozenset({"join", "members-filtered", "stats"})
 _EVENTS = "member-join,member-leave,member-failed,member-update,member-reap"
 
-Value: TypeAlias = Mapping[str, Any]
+type Value = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from google.protobuf.message import DecodeError, Message
 
@@ -55,8 +55,6 @@ READ_BACK_S = 0.5
 
 _NO_REQUEST = pb.ReadBackRequest()  # no bytes
 
-T = TypeVar("T")
-M = TypeVar("M", bound=Message)
 _Read = FilterRequest | ExpandRequest | EntitiesRequest | SubjectsRequest | PermissionsRequest
 
 
@@ -81,7 +79,7 @@ class Forwarder:
         method = pb.METHOD_CHECK if len(request.questions) == 1 else pb.METHOD_BULK_CHECK
         return _OutgoingCall(self, address, offer, method, request, _check_message, _check_results)
 
-    def read(
+    def read[M: Message](
         self,
         address: str,
         request: _Read,
@@ -134,7 +132,7 @@ def fields_of(reference: EntityRef | SubjectRef) -> dict[str, str]:
     return dict(zip(("type", "id", "relation"), reference, strict=False))
 
 
-class _OutgoingCall(Ask, Generic[T]):
+class _OutgoingCall[T](Ask):
     """A forwarded call with its span; implements ``PeerCall``."""
 
     __slots__ = (

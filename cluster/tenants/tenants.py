@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import IntEnum, auto
-from typing import TypeVar
 
 from ringward.cluster.tenants.commit_wait import CommitWait
 from ringward.cluster.tenants.follower import Follower
@@ -30,8 +29,6 @@ from ringward.model.renames.log import RenameLog
 from ringward.model.snapshot import DatabaseId, Snapshot
 from ringward.storage.base import ScheduleStore
 from ringward.storage.versions import IndexedStore, StoreHead
-
-T = TypeVar("T")
 
 _READ_BACK_S = 2.0  # between tests that the writer is still up, while a write waits for a gap
 
@@ -164,7 +161,7 @@ class Tenants:
         """Return once the writer is lost."""
         return self._heads.outage.wait_until_lost()
 
-    def retry_on_outage(self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    def retry_on_outage[T](self, work: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """See ``WriterOutage.retry_on_outage``."""
         return self._heads.outage.retry_on_outage(work)
 

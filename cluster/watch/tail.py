@@ -17,13 +17,11 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import accumulate, takewhile
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.cluster.watch.visible import VisibleCommits
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
-
-T = TypeVar("T")
 
 _COMMITS_AT_ONCE = 10
 _MARK_AFTER_S = 1.0  # a tail that is behind for so long reads the head, to measure its lag
@@ -38,7 +36,7 @@ would wait 110 ms instead of 40.
 _CHANGE_BYTES = 400  # the messages of a change, without their strings
 
 
-class TailEntry(NamedTuple, Generic[T]):
+class TailEntry[T](NamedTuple):
     """A commit in the form that followers get.
 
     Attributes:
@@ -57,7 +55,7 @@ class _HeadMark(NamedTuple):
     head: Snapshot
 
 
-class Tail(Generic[T]):
+class Tail[T]:
     """The recent commits of one tenant, which ``run`` reads until it is cancelled or fails.
 
     See ``Tails`` for the arguments.
@@ -204,7 +202,7 @@ class Tail(Generic[T]):
         _wake_some(tuple(self._waiting), 0)
 
 
-class ChangeCursor(Generic[T]):
+class ChangeCursor[T]:
     """Returns the commits after a snapshot: from the tail if that reaches back far enough, else from the store.
 
     If ``at`` covers the tail's base, every commit not returned yet is in the tail. Entries whose transaction ``at``

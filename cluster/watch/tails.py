@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from contextvars import Context
-from typing import Generic, TypeVar
 
 from ringward.cluster.task_group import task_group
 from ringward.cluster.tenants import CommitWait
@@ -16,12 +15,10 @@ from ringward.model.errors import AuthzError, SnapshotExpired, Unavailable
 from ringward.model.snapshot import Snapshot
 from ringward.storage.base import Commit, Storage
 
-T = TypeVar("T")
-
 _MAX_READERS = 8  # cursors that read from the store at once, each up to some megabytes
 
 
-class Tails(Generic[T]):
+class Tails[T]:
     """Starts a tail for its first follower, and stops it after its last.
 
     The ``running`` context owns their tasks.

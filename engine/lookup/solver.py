@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from ringward.engine.lookup.equations import (
     NOBODY,
@@ -32,14 +31,12 @@ from ringward.engine.lookup.equations import (
 from ringward.model.turns import give_way
 from ringward.schema.components import components
 
-S = TypeVar("S")
-
 _CERTAIN, _POSSIBLE = range(2)  # the indexes of the two sides in an Extent
 _EQUATIONS_PER_SLICE = 25
 
 
 @dataclass(frozen=True, slots=True)
-class SetAlgebra(Generic[S]):
+class SetAlgebra[S]:
     """The operations of one representation of sets of subjects.
 
     Attributes:
@@ -72,7 +69,7 @@ class Solver:
         await self.solve(_OF_IDS, lambda direct: SubjectIds(holding[direct]), found)
         return Extent(*found.get(wanted, NONE))
 
-    async def solve(
+    async def solve[S](
         self, algebra: SetAlgebra[S], holding: Callable[[DirectSubjects], S], found: dict[Place, tuple[S, S]]
     ) -> None:
         """Add the certain and possible subjects of each place to ``found``, which has the places solved before."""
@@ -102,7 +99,7 @@ class Solver:
 
 
 @dataclass(slots=True)
-class _EquationEvaluation(Generic[S]):
+class _EquationEvaluation[S]:
     """Evaluates equations with the sets found for the places they lead to."""
 
     _equations: Mapping[Place, Equation]

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from typing import TypeAlias
 
 from grafana_foundation_sdk.builders import common, heatmap, prometheus, stat, timeseries
 from grafana_foundation_sdk.builders import dashboard as page
@@ -33,7 +32,7 @@ _GREY = "#8e8e8e"
 _NUMBER_HEIGHT = 4
 _GRAPH_HEIGHT = 8
 
-_PanelBuilder: TypeAlias = timeseries.Panel | stat.Panel | heatmap.Panel
+type _PanelBuilder = timeseries.Panel | stat.Panel | heatmap.Panel
 
 
 def draw(dashboard: Dashboard) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from math import inf
-from typing import TypeVar, cast
+from typing import cast
 
 from cachetools import LRUCache
 
@@ -24,9 +24,6 @@ from ringward.storage.base import AppliedChange, AtomicChange, Changeset, Head, 
 from ringward.storage.changes import last_values
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 from ringward.storage.write_queue import RenamesChanged, WriteQueue
-
-Key = TypeVar("Key", bound=RelationTuple | EntityAttribute)
-V = TypeVar("V")
 
 _MAX_TENANTS = 100_000  # with renames; the first write to a tenant that was evicted takes a second attempt
 
@@ -62,7 +59,7 @@ class TwinWriter:
                 )
             except RenamesChanged:
                 log = await self._read_log(tenant)
-            except (NotFound, InvalidRequest, FailedPrecondition):
+            except NotFound, InvalidRequest, FailedPrecondition:
                 # Nothing was written, and no transaction has verified the log that this refusal may be due to.
                 if not log or log == (current := await self._read_log(tenant)):
                     raise
@@ -94,7 +91,7 @@ def names_in_change(change: AtomicChange) -> Iterator[DataName]:
         yield from names_in(item)
 
 
-def forms_of(key: Key, log: RenameLog) -> Sequence[Key]:
+def forms_of[Key: RelationTuple | EntityAttribute](key: Key, log: RenameLog) -> Sequence[Key]:
     """Return a key and its twins.
 
     A tuple has three twins if both its relation and that of its subject are renamed.
@@ -176,11 +173,13 @@ def _both(name: DataName, log: RenameLog) -> Sequence[str]:
     return (name.name,) if twin is None else (name.name, twin)
 
 
-def _all_forms(keys: Iterable[Key], log: RenameLog) -> Sequence[Key]:
+def _all_forms[Key: RelationTuple | EntityAttribute](keys: Iterable[Key], log: RenameLog) -> Sequence[Key]:
     return list(dict.fromkeys(form for key in keys for form in forms_of(key, log)))
 
 
-def _spread(given: Mapping[Key, V], log: RenameLog, what: str) -> Mapping[Key, V]:
+def _spread[Key: RelationTuple | EntityAttribute, V](
+    given: Mapping[Key, V], log: RenameLog, what: str
+) -> Mapping[Key, V]:
     """Return a mapping in which the twins of each key have its value."""
     spread: dict[Key, V] = {}
     for key, value in given.items():

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
 from sqlite3 import Connection
-from typing import TypeVar
 
 from ringward.model.errors import AuthzError
 from ringward.model.history import SCHEDULE_AUTHOR, Author
@@ -28,8 +27,6 @@ from ringward.storage.sqlite.renames import apply_step, current_log, mark_live_r
 from ringward.storage.sqlite.undo import decide_undo
 from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.write_queue import QueuedWrite, RenamesChanged, WriteGroup
-
-T = TypeVar("T")
 
 InsertVersion = Callable[[Connection, RenameStep | None], int]
 """Stores a version with its step, and returns the newest sequence number."""
@@ -173,7 +170,7 @@ class SqliteCommitter:
         number = await self.run(numbered, author, publish=partial(self._publish, tenant), prepare=prepare)
         return self._commit_range.snapshot_at(number)
 
-    async def run(
+    async def run[T](
         self,
         work: Callable[[Connection], T],
         author: Author,

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from heapq import nsmallest
 from itertools import chain
-from typing import TypeVar
 
 from ringward.model.turns import give_way
 from ringward.storage.reads import Page, PageRequest
@@ -21,8 +20,6 @@ from ringward.storage.sqlite.layout import ROWS_PER_COMMIT
 from ringward.storage.sqlite.reader import CommitRange, Reader, Row
 from ringward.storage.tables import Index, Restriction, Table
 from ringward.storage.tokens import page_of_rows, row_id_of
-
-T = TypeVar("T")
 
 _NARROW_ROWS = 2000  # the most index entries that one slice sorts; more are scanned in steps
 _IDS_PER_SLICE = 50
@@ -46,7 +43,7 @@ class SqliteSelection:
     sorted_rows: SortedRows | None = None
 
 
-async def read_page(
+async def read_page[T](
     reader: Reader,
     commit_range: CommitRange,
     *,

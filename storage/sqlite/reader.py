@@ -8,7 +8,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from threading import Lock
-from typing import Any, TypeVar
+from typing import Any
 
 from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, SnapshotExpired, TokenFault, Unavailable
 from ringward.model.snapshot import LOST, Epochs, Snapshot
@@ -16,8 +16,6 @@ from ringward.model.turns import give_way
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 from ringward.storage.sqlite.layout import CREATED
 from ringward.storage.tables import TUPLES
-
-T = TypeVar("T")
 
 Row = tuple[Any, ...]  # the driver types columns as Any
 Execute = Callable[[str, Sequence[object]], sqlite3.Cursor]
@@ -154,7 +152,7 @@ class Reader:
                 self._abandon()
                 raise self._translated(error) from error
 
-    def in_read_transaction(self, read_slice: Callable[[Execute], T]) -> T:
+    def in_read_transaction[T](self, read_slice: Callable[[Execute], T]) -> T:
         """Call ``read_slice`` within one read transaction, and return its result.
 
         For seven point reads this costs a quarter less than a transaction for each. Raises as ``rows``.

@@ -8,14 +8,11 @@ from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
 from threading import BoundedSemaphore, Event, Lock
-from typing import TypeVar
 
 from ringward.model.current_call import waiting_for
 from ringward.model.errors import ErrorCode, Unavailable
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 from ringward.storage.write_queue import queue_full
-
-T = TypeVar("T")
 
 
 class SqliteWriter:
@@ -51,7 +48,7 @@ class SqliteWriter:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="sqlite-writer")
         self._stopped: Future[None] | None = None
 
-    async def run(
+    async def run[T](
         self,
         work: Callable[[sqlite3.Connection], T],
         *,
@@ -123,7 +120,7 @@ class SqliteWriter:
             self._thread.shutdown(wait=False)  # takes no more work; the thread ends when its queue is empty
         await asyncio.shield(asyncio.wrap_future(self._stopped))
 
-    def _transact(self, work: Callable[[sqlite3.Connection], T], publish: Callable[[T], object] | None) -> T:
+    def _transact[T](self, work: Callable[[sqlite3.Connection], T], publish: Callable[[T], object] | None) -> T:
         with self._gate:
             try:
                 self._connection.execute("BEGIN IMMEDIATE")

@@ -164,7 +164,7 @@ async def send(address: str, text: bytes) -> None:
         async with asyncio.timeout(0.05):
             while await reader.read(65_536):
                 pass
-    except (TimeoutError, ConnectionError):
+    except TimeoutError, ConnectionError:
         pass
     writer.transport.abort()
 

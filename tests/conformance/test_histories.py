@@ -7,7 +7,7 @@ import re
 from collections.abc import Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -40,8 +40,6 @@ from tests.support.store_examples import (
 from tests.support.store_model import History
 from tests.support.writes import delete_from, write_to
 
-T = TypeVar("T")
-
 
 class Histories(RuleBasedStateMachine):
     """One store and one History, changed alike."""
@@ -60,7 +58,7 @@ class Histories(RuleBasedStateMachine):
         self.factory: StoreFactory
         self.store: Storage
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return self.runner.run(work)
 
     def changed(self, snapshot: Snapshot) -> None:
@@ -160,7 +158,7 @@ class Histories(RuleBasedStateMachine):
                 assert [*state.attributes.items()] == [*there.attributes.items()]
         assert state == self.history.now(tenant)
 
-    def answer_at(self, tenant: str, snapshot: Snapshot, reading: Coroutine[Any, Any, T]) -> T | None:
+    def answer_at[T](self, tenant: str, snapshot: Snapshot, reading: Coroutine[Any, Any, T]) -> T | None:
         """The answer, or None where the horizon forbids one, or the deletion of the tenant does if it took data."""
         if snapshot.covers(self.horizon):
             if snapshot.covers(self.deleted.get(tenant, snapshot)):

@@ -313,7 +313,7 @@ def passes(channel, session):
             else:
                 async with session.post(path, data=body) as answer:
                     answer.raise_for_status()
-        except (grpc.aio.AioRpcError, aiohttp.ClientError):
+        except grpc.aio.AioRpcError, aiohttp.ClientError:
             return False
         return True
 

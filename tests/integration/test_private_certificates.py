@@ -1,7 +1,6 @@
 """Every outgoing connection accepts the certificates that libpq accepts, and still verifies their chain and name.
 
-From 3.13 on, Python's default contexts demand extensions that many private certificates lack. On an earlier Python
-these tests give the defaults that flag too.
+Python's default contexts demand extensions that many private certificates lack.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +19,6 @@ import aiohttp.connector
 import pytest
 import requests
 import trustme
-import urllib3.connection
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -49,22 +46,11 @@ Client = Callable[[str, Files], Awaitable[object]]
 
 
 @pytest.fixture(autouse=True)
-def _strict_defaults(monkeypatch: pytest.MonkeyPatch, files: Files) -> None:
-    def strict(create: Callable[..., ssl.SSLContext], *arguments: Any, **options: Any) -> ssl.SSLContext:
-        context = create(*arguments, **options)
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        return context
-
+def _system_trusts_the_ca(monkeypatch: pytest.MonkeyPatch, files: Files) -> None:
     monkeypatch.setenv("SSL_CERT_FILE", str(files.client_ca))
     monkeypatch.setenv("SSL_CERT_DIR", str(files.folder))
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(files.client_ca))
     monkeypatch.setenv("no_proxy", "*")
-    for module, name in (
-        (ssl, "create_default_context"),
-        (ssl, "_create_default_https_context"),
-        (urllib3.connection, "create_urllib3_context"),
-    ):
-        monkeypatch.setattr(module, name, partial(strict, getattr(module, name)))
     monkeypatch.setattr(aiohttp.connector, "_SSL_CONTEXT_VERIFIED", ssl.create_default_context())
 
 

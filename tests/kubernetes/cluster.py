@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import trustme
@@ -29,8 +28,6 @@ from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.releases import source_of
 from tests.support.root import as_root
-
-T = TypeVar("T")
 
 MARKS = [pytest.mark.extended, pytest.mark.alone, pytest.mark.timeout(2400)]  # the first test may build the image
 
@@ -96,7 +93,7 @@ class Cluster:
         return {it["metadata"]["name"] for it in machines if it["spec"].get("taints")}
 
 
-def until(claim: Callable[[], T], what: str) -> T:
+def until[T](claim: Callable[[], T], what: str) -> T:
     """Return the first true result of a claim."""
     deadline = time.monotonic() + PATIENCE_S
     while not (result := claim()):

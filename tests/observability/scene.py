@@ -8,7 +8,7 @@ import urllib.request
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from helm.dashboards.drawing import expression_of
 from helm.dashboards.generate import DASHBOARDS
@@ -21,7 +21,7 @@ from tests.support.fleet import addresses
 from tests.support.patience import PATIENCE_S
 from tests.support.prometheus import JOB, PrometheusServer, prometheus_server
 
-Series: TypeAlias = list[tuple[dict[str, str], float]]
+type Series = list[tuple[dict[str, str], float]]
 
 _LOOKS_FOR_S = 10.0  # a window of rates, and some
 _SETTLED_S = 2.0  # after which the scrapes of a moment have been stored

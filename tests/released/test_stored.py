@@ -154,7 +154,7 @@ def cut_to(fields, value):
     if isinstance(value, dict) and isinstance(fields, dict):
         return {name: cut_to(fields[name], each) for name, each in value.items() if name in fields}
     if isinstance(value, list) and isinstance(fields, list) and len(value) == len(fields):
-        return list(map(cut_to, fields, value))
+        return list(map(cut_to, fields, value, strict=True))
     return value
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from copy import copy
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import grpc
 from google.protobuf.message import Message
@@ -19,8 +19,6 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.served import SERVICE_FILES
 from tests.support.patience import PATIENCE_S
-
-M = TypeVar("M", bound=Message)
 
 TENANT = "t1"
 DEPTH = 20

@@ -19,7 +19,6 @@ from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 import grpc
 
@@ -27,8 +26,6 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import TENANT, Client
 from tests.support.eventually import eventually
-
-T = TypeVar("T")
 
 SCHEMA = """
 entity user {}
@@ -113,7 +110,7 @@ class Load:
         unexpected = [failure for failure in self.failures if failure.node not in may_fail]
         assert not unexpected, unexpected
 
-    async def outcome(self, node: str, what: str, call: Awaitable[T]) -> T | None:
+    async def outcome[T](self, node: str, what: str, call: Awaitable[T]) -> T | None:
         """What a call gives; None if it fails. It must end in its time."""
         began_s = time.monotonic()
         try:

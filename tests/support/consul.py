@@ -79,7 +79,7 @@ class OwnConsul(OwnProcess):
     def _is_ready(self) -> bool:
         try:
             return bool(self.ask("GET", "status/leader") and self.ask("GET", "catalog/nodes"))
-        except (OSError, urllib.error.URLError):
+        except OSError, urllib.error.URLError:
             return False
 
 

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import selectors
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
-def leaping(story: Coroutine[Any, Any, T]) -> T:
+def leaping[T](story: Coroutine[Any, Any, T]) -> T:
     """Run it to its end in a loop of its own. Raises TimeoutError if nothing is left that could wake it."""
     with asyncio.Runner(loop_factory=LeapingLoop) as runner:
         return runner.run(story)
@@ -26,7 +24,7 @@ class LeapingLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._leapt_s
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]  # noqa: ARG002
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]  # noqa: ARG002
         done: asyncio.Future[T] = self.create_future()
         try:
             done.set_result(func(*args))

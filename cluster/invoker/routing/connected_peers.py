@@ -18,15 +18,12 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from math import inf
-from typing import TypeVar
 
 from ringward.cluster.invoker.results import PeerCall, PeerChecks, peer_answer
 from ringward.cluster.invoker.state.offers import exact_offer
 from ringward.cluster.task_group import all_results
 from ringward.cluster.tenants import Tenants
 from ringward.model.current_call import current_call
-
-T = TypeVar("T")
 
 POLL_S = 0.25
 """The time between two polls of a peer, and so the longest that a reconnected peer goes unnoticed."""
@@ -67,7 +64,7 @@ class ConnectedPeers:
         # A new set, so that a poll from before the write changes only the old one.
         self._disconnected = set()
 
-    async def first_answer(self, peers: Iterable[str], call: Callable[[str], PeerCall[T]]) -> T | None:
+    async def first_answer[T](self, peers: Iterable[str], call: Callable[[str], PeerCall[T]]) -> T | None:
         """Ask one peer after another, and return the first answer; None if there is none in half of the caller's time.
 
         Raises the error that a peer has found in the request.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import Generic, TypeVar
 
 WINDOW = 20_000
 """The number of requests that are remembered.
@@ -11,10 +10,8 @@ WINDOW = 20_000
 It bounds the memory: about 8 MB if each request has a key of its own.
 """
 
-K = TypeVar("K", bound=Hashable)
 
-
-class RecentCounts(Generic[K]):
+class RecentCounts[K: Hashable]:
     """Estimates how often each key was counted among the last ``window`` keys.
 
     Keys are counted in blocks of ``window``. The estimate is the count in the current block, plus the part of the count

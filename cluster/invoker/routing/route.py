@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from math import inf
-from typing import Literal, NamedTuple, Protocol, TypeVar
+from typing import Literal, NamedTuple, Protocol
 
 from ringward.cluster.invoker.results import PeerCall, PendingResult, peer_answer
 from ringward.cluster.invoker.routing.connected_peers import MAX_LAG_S
@@ -55,10 +55,7 @@ class _HasState(Protocol):
     def state(self) -> State: ...
 
 
-T = TypeVar("T", bound=_HasState)
-
-
-def forward(
+def forward[T: _HasState](
     route: Route,
     resolver: SnapshotResolver,
     *,
@@ -81,7 +78,7 @@ def forward(
     return PendingResult(partial(_newest_answer, calls, resolver.tenants, tenant=wanted.tenant, here=here))
 
 
-async def _newest_answer(
+async def _newest_answer[T: _HasState](
     calls: Iterable[PeerCall[T]], tenants: Tenants, *, tenant: str, here: Callable[[], Awaitable[T]]
 ) -> T:
     """Send one call after another until an answer is recent, and return the newest, which may be this node's."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from ringward.cluster.invoker.state.offers import Offer, offer_for
 from ringward.cluster.invoker.state.state import (
@@ -38,8 +38,6 @@ from ringward.model.renames.names import NameTranslation
 from ringward.model.snapshot import Snapshot, decode_snap_token
 from ringward.storage.base import Head
 
-T = TypeVar("T")
-
 
 class ResolvedRequest(TenantView):
     """The state of a request, with its plan and its view of the tenant.
@@ -64,8 +62,8 @@ class ResolvedRequest(TenantView):
         return self.renames.translation_for(self.plan.schema)
 
 
-Work = Callable[[ResolvedRequest], Awaitable[T]]
-RowWork = Callable[[State, TenantHead | None], Awaitable[T]]
+type Work[T] = Callable[[ResolvedRequest], Awaitable[T]]
+type RowWork[T] = Callable[[State, TenantHead | None], Awaitable[T]]
 First = ResolvedRequest | None  # the result of ``resolve_now``, for the first attempt
 
 
@@ -198,12 +196,14 @@ class SnapshotResolver:
         state = State(None, snapshot, wanted.schema_version, is_at_token=True)
         return await self._with_plan(wanted, state, self.tenants.head(wanted.tenant))
 
-    async def answer_lookup(self, wanted: StateRequest, work: Work[T], arrived: float | None = None) -> T:
+    async def answer_lookup[T](self, wanted: StateRequest, work: Work[T], arrived: float | None = None) -> T:
         """Do as ``answer`` does, for a call that the read lease may serve as it serves a check."""
         first = self.resolve_now(wanted, arrived) if self.tenants.lease.usable_s else None
         return await self.answer(wanted, work, arrived, first)
 
-    async def answer(self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None) -> T:
+    async def answer[T](
+        self, wanted: StateRequest, work: Work[T], arrived: float | None = None, first: First = None
+    ) -> T:
         """Do as ``run`` does, for work that needs the schema's plan."""
 
         async def with_plan(state: State, tenant: TenantHead | None) -> T:
@@ -212,7 +212,9 @@ class SnapshotResolver:
 
         return await self.run(wanted, with_plan, arrived=arrived, first=first)
 
-    async def run(self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None) -> T:
+    async def run[T](
+        self, wanted: StateRequest, work: RowWork[T], arrived: float | None = None, first: First = None
+    ) -> T:
         """Run work at the request's state, and return its result.
 
         The work must have no side effects. It runs again if ``request_to_retry`` says so, or if the writer is lost

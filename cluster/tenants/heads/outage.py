@@ -13,7 +13,6 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from math import inf
-from typing import TypeVar
 
 import structlog
 
@@ -21,7 +20,6 @@ from ringward.model.errors import AuthzError, Unavailable
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 PATIENCE_S = 1.0
 """The timeout of a head read for a call that has a fallback.
@@ -63,7 +61,7 @@ class WriterOutage:
         """Whether the writer is lost, and has not replied for ``max_silence_s``."""
         return self.is_lost and self.max_silence_s > 0 and self._silent_in_s() <= 0
 
-    async def unless_silent(self, read: Callable[[], Awaitable[T]]) -> T:
+    async def unless_silent[T](self, read: Callable[[], Awaitable[T]]) -> T:
         """Return the result of a head read, or raise Unavailable as soon as the writer is silent."""
         while not self.is_silent:
             # The reason for an old reply may be a pause of this process, so try the writer unless it is lost.
@@ -75,7 +73,7 @@ class WriterOutage:
             f"the writer has not replied for over {self.max_silence_s:g} s, which is service.max_outage_staleness"
         )
 
-    async def read(self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
+    async def read[T](self, read: Callable[[], Awaitable[T]], *, accepts_stale: bool) -> T | None:
         """Return the result of a head read; None if the writer is lost, or turns out to be.
 
         Args:
@@ -129,7 +127,7 @@ class WriterOutage:
             is_slow = probe.expired() and self.is_lost
             timeout_s = min(2 * timeout_s, _MAX_PROBE_TIMEOUT_S) if is_slow else _PROBE_TIMEOUT_S
 
-    async def retry_on_outage(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def retry_on_outage[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run work, and cancel it and run it once more if the writer is lost meanwhile.
 
         It also runs once more if it raises Unavailable. So it must have no side effects. If calls are nested,

@@ -10,7 +10,7 @@ from contextvars import copy_context
 from functools import partial
 from itertools import accumulate, groupby
 from threading import Thread
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from ringward.cluster.tenants.index.packed.packed_index import PackedIndex
 from ringward.model.errors import LimitExceeded
@@ -20,7 +20,6 @@ from ringward.storage.versions import VersionPage
 if TYPE_CHECKING:  # NumPy is loaded with the first large tenant
     from ringward.cluster.tenants.index.packed.packer import Packer
 
-T = TypeVar("T")
 
 _MIN_BATCH_BYTES = 2**19
 _MAX_BATCH_BYTES = 2**24
@@ -98,7 +97,7 @@ def merged(index: PackedIndex, pages: Sequence[VersionPage], *, horizon: int) ->
     return on_thread(merge)
 
 
-def on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
+def on_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """Start work on a daemon thread, which does not delay the end of the process.
 
     The thread belongs to the current job of ``Pacer``, if there is one. Any failure becomes LimitExceeded.

@@ -14,7 +14,7 @@ from itertools import groupby
 from operator import itemgetter, sub
 from statistics import median_low
 from sys import intern
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ringward.cluster.tenants.index.former_holders import FormerHolders
 from ringward.cluster.tenants.index.versioned_records import (
@@ -32,8 +32,6 @@ from ringward.engine.records import EMPTY_RECORD, EntityKey, Record, slot_of
 from ringward.model.snapshot import Snapshot
 from ringward.storage.reads import EntitiesHolding, SubjectsHeld, WithAttribute
 from ringward.storage.versions import AttributeVersion, TupleVersion, Versions
-
-T = TypeVar("T", int, str)
 
 IndexedListing = EntitiesHolding | SubjectsHeld | WithAttribute
 """The listings that the index answers."""
@@ -65,7 +63,7 @@ entities.
 """
 
 
-class Smallest(Generic[T]):
+class Smallest[T: (int, str)]:
     """Merges sorted runs, and keeps their ``limit`` smallest items.
 
     Attributes:
@@ -233,7 +231,7 @@ class TenantIndex:
     def exclude(self, entity_type: str) -> Iterator[None]:
         """Ignore a type from now on and stop counting it, and return the steps that free its memory."""
         self.excluded |= {entity_type}
-        totals = map(sub, self._totals(), self.types.pop(entity_type, _NO_SIZE))
+        totals = map(sub, self._totals(), self.types.pop(entity_type, _NO_SIZE), strict=True)
         self._bytes, self.relationships, self.attributes, self._expired_rows = totals
         self._former_bytes.pop(entity_type, None)
         return self._free(entity_type)
@@ -291,10 +289,10 @@ class TenantIndex:
         for entity_type, of_type in groupby(rows, _TYPE):
             if entity_type not in self.excluded:
                 # Only the totals are updated for each row. The type's size is what remains without the other types.
-                others = [*map(sub, self._totals(), self.types.get(entity_type, _NO_SIZE))]
+                others = [*map(sub, self._totals(), self.types.get(entity_type, _NO_SIZE), strict=True)]
                 for entity_id, of_entity in groupby(of_type, _ID):
                     self._edit(f"{entity_type}:{entity_id}", of_entity, apply_row)
-                self.types[intern(entity_type)] = TypeSize._make(map(sub, self._totals(), others))
+                self.types[intern(entity_type)] = TypeSize._make(map(sub, self._totals(), others, strict=True))
 
     def _edit(self, entity: EntityKey, rows: Iterable[Any], apply_row: _ApplyRow) -> None:
         shard = self._records[hash(entity) % self._shards]

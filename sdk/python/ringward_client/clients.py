@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 
 from . import administration, cascade, data, operations, watching
 from .connection import (
@@ -28,8 +28,6 @@ from .rows import StoredRows
 from .steps import Items, RetryBudget, Steps
 from .tokens import TokenFunction, validated
 
-P = ParamSpec("P")
-T = TypeVar("T")
 Pem = bytes | str | PathLike[str] | None
 
 _KEEP_TENANT: Any = object()  # the default of ``using(tenant=…)``, which must differ from None
@@ -135,7 +133,7 @@ def stored_rows(client: _ClientBase, wait: Callable[[Coroutine[Any, Any, Any]], 
 
 # The next four functions turn an operation into a method of a client: blocking or for asyncio, and with one result or
 # many.
-def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_ClientBase, P], T]:
+def _blocking[**P, T](operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_ClientBase, P], T]:
     @wraps(operation)
     def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._blocking.run(operation(self._scope, *args, **kwargs))
@@ -143,28 +141,30 @@ def _blocking(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[
     return method
 
 
-def _iterating(
+def _iterating[**P, T](
     operation: Callable[Concatenate[Scope, P], Items[T]],
-) -> Callable[Concatenate[_ClientBase, P], Generator[T, None, None]]:
+) -> Callable[Concatenate[_ClientBase, P], Generator[T]]:
     @wraps(operation)
-    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> Generator[T, None, None]:
+    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> Generator[T]:
         return self._blocking.iterate(operation(self._scope, *args, **kwargs))
 
     return method
 
 
-def _awaited(operation: Callable[Concatenate[Scope, P], Steps[T]]) -> Callable[Concatenate[_ClientBase, P], Pending[T]]:
+def _awaited[**P, T](
+    operation: Callable[Concatenate[Scope, P], Steps[T]],
+) -> Callable[Concatenate[_ClientBase, P], Pending[T]]:
     def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, T]:
         return self._async.run(operation(self._scope, *args, **kwargs))
 
     return PendingMethod(method, operation)
 
 
-def _async_iterating(
+def _async_iterating[**P, T](
     operation: Callable[Concatenate[Scope, P], Items[T]],
-) -> Callable[Concatenate[_ClientBase, P], AsyncGenerator[T, None]]:
+) -> Callable[Concatenate[_ClientBase, P], AsyncGenerator[T]]:
     @wraps(operation)
-    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T, None]:
+    def method(self: _ClientBase, /, *args: P.args, **kwargs: P.kwargs) -> AsyncGenerator[T]:
         return self._async.iterate(operation(self._scope, *args, **kwargs))
 
     return method

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import grpc
 
@@ -11,13 +11,11 @@ from .declarations import Declaration
 from .errors import CallFailed
 from .values import Condition
 
-E = TypeVar("E")
-
 ID = ""
 """The name of the column with the entity's id."""
 
 
-class Expressions(Protocol[E]):
+class Expressions[E](Protocol):
     """Builds the SQL expressions of an ORM.
 
     An expression may evaluate to NULL instead of false, except for the result of ``negated``.
@@ -55,7 +53,7 @@ def columns_of(declaration: Declaration) -> dict[str, Any]:
     return {name: columns[0] for name, columns in found.items() if len(columns) == 1 and columns[0] is not None}
 
 
-def translated(condition: Condition, columns: Mapping[str, Any], expressions: Expressions[E]) -> E:
+def translated[E](condition: Condition, columns: Mapping[str, Any], expressions: Expressions[E]) -> E:
     """Return the ORM's expression for a condition.
 
     Args:

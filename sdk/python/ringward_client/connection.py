@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 from importlib import import_module
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from urllib.parse import quote
 from weakref import WeakSet
 
@@ -43,7 +43,6 @@ PING_TIMEOUT_MS = 3_000
 
 _GEVENT_THREADS = 1_000  # one for each connection that a Gunicorn worker accepts
 
-T = TypeVar("T")
 Options = Sequence[tuple[str, int | str]]
 Metadata = tuple[tuple[str, str], ...]
 
@@ -381,7 +380,7 @@ class Connection(_ConnectionBase):
         start = time.monotonic()
         return fetch_token(self._token_function), time.monotonic() - start
 
-    def run(self, steps: Steps[T], sleep: Callable[[float], object] = time.sleep) -> T:
+    def run[T](self, steps: Steps[T], sleep: Callable[[float], object] = time.sleep) -> T:
         """Run an operation and return its result."""
         try:
             step = next(steps)
@@ -395,7 +394,7 @@ class Connection(_ConnectionBase):
         except StopIteration as done:
             return cast("T", done.value)
 
-    def iterate(self, steps: Items[T]) -> Generator[T, None, None]:
+    def iterate[T](self, steps: Items[T]) -> Generator[T]:
         """Run an operation and yield its results."""
         try:
             step = next(steps)
@@ -465,7 +464,7 @@ class AsyncConnection(_ConnectionBase):
         start = time.monotonic()
         return await await_token(self._token_function, self._timeout_of(call)), time.monotonic() - start
 
-    async def run(self, steps: Steps[T]) -> T:
+    async def run[T](self, steps: Steps[T]) -> T:
         """Run an operation and return its result."""
         try:
             step = next(steps)
@@ -479,7 +478,7 @@ class AsyncConnection(_ConnectionBase):
         except StopIteration as done:
             return cast("T", done.value)
 
-    async def iterate(self, steps: Items[T]) -> AsyncGenerator[T, None]:
+    async def iterate[T](self, steps: Items[T]) -> AsyncGenerator[T]:
         """Run an operation and yield its results."""
         try:
             step = next(steps)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import grpc
 
@@ -11,8 +11,6 @@ from .data import current_token
 from .errors import CallFailed, Unavailable, resume_token
 from .operations import Scope, with_staleness
 from .steps import Call, Items, Pause, Receive, Steps
-
-T = TypeVar("T")
 
 _FEED = "/ringward.v1.Feed/Watch"  # its messages extend those of _WATCH
 _WATCH = "/base.v1.Watch/Watch"
@@ -33,7 +31,7 @@ class FeedEvent(NamedTuple):
     is_start: bool
 
 
-class StreamFollower(ABC, Generic[T]):
+class StreamFollower[T](ABC):
     """Opens a stream again whenever it breaks, ends or goes silent."""
 
     def __init__(self, address: str) -> None:
@@ -71,7 +69,7 @@ class StreamFollower(ABC, Generic[T]):
         self._idle_s = _IDLE_S
 
 
-class FeedFollower(StreamFollower[T]):
+class FeedFollower[T](StreamFollower[T]):
     """Reads each transaction once and in order. A subclass converts the events, logs, and decides when to give up.
 
     Args:

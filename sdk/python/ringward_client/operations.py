@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, NamedTuple, TypedDict, TypeVar, Unpack
+from typing import Any, NamedTuple, TypedDict, Unpack
 
 import grpc
 
@@ -27,8 +27,6 @@ from .values import (
     SubjectPage,
     Subjects,
 )
-
-T = TypeVar("T")
 
 # Values of CheckResult.
 _ALLOWED = 1
@@ -149,7 +147,7 @@ def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options
     return encoding.expansion_of(response.tree)
 
 
-def filter_items(
+def filter_items[T](
     scope: Scope,
     subject: Subject,
     permission: str,
@@ -422,7 +420,7 @@ def with_staleness(scope: Scope, bound: float | timedelta | None) -> Scope:
     return scope._replace(max_staleness=f"{abs(seconds):.6f}".rstrip("0").rstrip("."))
 
 
-def paged(scope: Scope, call: Call, items_of: Callable[[Any], Iterable[T]]) -> Items[T]:
+def paged[T](scope: Scope, call: Call, items_of: Callable[[Any], Iterable[T]]) -> Items[T]:
     """Yield the items of each page of a list."""
     call.request.page_size = _PAGE_SIZE
     while True:

@@ -10,15 +10,13 @@ from collections.abc import Callable, Coroutine, Generator
 from functools import update_wrapper
 from opcode import opmap
 from types import FrameType, MethodType
-from typing import Any, NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import Any, NoReturn
 
 _CACHE = opmap.get("CACHE")
 _POP_TOP = opmap.get("POP_TOP")
 
 
-class Pending(Coroutine[Any, Any, T]):
+class Pending[T](Coroutine[Any, Any, T]):
     """A coroutine that raises TypeError if it is used as a truth value."""
 
     __slots__ = ("_coroutine",)
@@ -56,7 +54,7 @@ class PendingMethod:
     """Wraps a method that returns a coroutine, so that it returns a ``Pending``.
 
     Frameworks await only what ``inspect`` takes for a coroutine function, and drop the result of anything else.
-    ``inspect`` accepts an object that has the attributes of one; Python 3.11 has no ``markcoroutinefunction``.
+    ``inspect`` accepts an object that has the attributes of one. ``markcoroutinefunction`` would not do for ``mock``.
 
     Args:
         operation: Provides the name and the docstring.

@@ -11,14 +11,12 @@ from collections.abc import Callable, Generator
 from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import grpc
 
 from .errors import CallFailed
 from .idle_timer import IdleTimer
-
-T = TypeVar("T")
 
 _OVERLOAD_FAILURES = 10
 _OVERLOAD_WINDOW_S = 5.0
@@ -79,10 +77,10 @@ class Receive:
             self.stream.cancel()
 
 
-Steps = Generator[Call | Pause, Any, T]
+type Steps[T] = Generator[Call | Pause, Any, T]
 """An operation with one result."""
 
-Items = Generator[Call | Pause | Receive | list[T], Any, None]
+type Items[T] = Generator[Call | Pause | Receive | list[T], Any]
 """An operation with many results, which it yields in lists."""
 
 RetryPolicy = Callable[[CallFailed, int], float | None]
@@ -151,7 +149,7 @@ def retried(call: Call, policy: RetryPolicy, budget: RetryBudget | None = None) 
             call = call._replace(timeout_s=deadline - monotonic())
 
 
-def collected(items: Items[T], into: list[T]) -> Steps[None]:
+def collected[T](items: Items[T], into: list[T]) -> Steps[None]:
     """Run an operation with many results as part of another, and append them to a list."""
     with suppress(StopIteration):
         step: Any = next(items)

@@ -5,6 +5,7 @@ in each error.
 """
 
 # mypy: disable-error-code="assignment"
+# ruff: noqa: UP046 - brackets would infer the variance, which is wrong for a parameter that no member uses
 
 from __future__ import annotations
 
@@ -233,7 +234,7 @@ class TypedClient(clients.Client, Generic[T]):
     explain: _TypedCheck[Explanation]
     check_many: _CheckMany[T, list[bool]]
     filter: _Filter
-    lookup_entities: _TypedLookupEntities[Generator[str, None, None]]
+    lookup_entities: _TypedLookupEntities[Generator[str]]
     lookup_filter: _LookupFilter[Condition]
     lookup_subjects: _TypedLookupSubjects[Subjects]
     entities_page: _EntitiesPage[EntityPage]
@@ -249,7 +250,7 @@ class TypedAsyncClient(clients.AsyncClient, Generic[T]):
     explain: _TypedCheck[Pending[Explanation]]
     check_many: _CheckMany[T, Pending[list[bool]]]
     filter: _AsyncFilter
-    lookup_entities: _TypedLookupEntities[AsyncGenerator[str, None]]
+    lookup_entities: _TypedLookupEntities[AsyncGenerator[str]]
     lookup_filter: _LookupFilter[Pending[Condition]]
     lookup_subjects: _TypedLookupSubjects[Pending[Subjects]]
     entities_page: _EntitiesPage[Pending[EntityPage]]

@@ -22,7 +22,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from itertools import chain, zip_longest
-from typing import Generic, TypeVar
 
 from ringward.api.validation import check_fields
 from ringward.convert import attribute_to_proto, tuple_to_proto
@@ -42,11 +41,10 @@ _BLANKS = " \t\r\n"
 _FIELD = re.compile(rf"(?:-[{_BLANKS}])?[{_BLANKS}]*\.([^\W\d]\w*)[{_BLANKS}]*(?:[{_BLANKS}]-)?")  # names as in Go
 _COMMENT = re.compile(rf"(?:-[{_BLANKS}])?/\*(?>.*?\*/)(?:[{_BLANKS}]-)?", re.DOTALL)
 _NAME = re.compile(r"[^:#@$|\s]+")
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class _TemplateSyntax(Generic[T]):
+class _TemplateSyntax[T]:
     """The syntax of one kind of template: a tuple or an attribute.
 
     Attributes:
@@ -168,7 +166,7 @@ def _changeset(operation: BundleOperation, arguments: Mapping[str, str]) -> Chan
     )
 
 
-def _check_list(name: str, texts: Sequence[str], form: _TemplateSyntax[T]) -> None:
+def _check_list[T](name: str, texts: Sequence[str], form: _TemplateSyntax[T]) -> None:
     seen: set[str] = set()
     for text in texts:
         if text in seen:
@@ -182,11 +180,11 @@ def _check_list(name: str, texts: Sequence[str], form: _TemplateSyntax[T]) -> No
             _read(text, form, {})
 
 
-def _read_list(texts: Sequence[str], form: _TemplateSyntax[T], arguments: Mapping[str, str]) -> tuple[T, ...]:
+def _read_list[T](texts: Sequence[str], form: _TemplateSyntax[T], arguments: Mapping[str, str]) -> tuple[T, ...]:
     return tuple(_read(text, form, arguments) for text in texts)
 
 
-def _read(text: str, form: _TemplateSyntax[T], arguments: Mapping[str, str]) -> T:
+def _read[T](text: str, form: _TemplateSyntax[T], arguments: Mapping[str, str]) -> T:
     template = Template.parse(form.trim(text))
     try:
         return form.read(template, arguments)

@@ -9,11 +9,8 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
 
 from ringward.text.memory_limit import usable_memory_bytes
-
-T = TypeVar("T")
 
 MAX_CACHED_REQUEST_BYTES = 512  # larger requests carry contexts, which rarely repeat
 
@@ -23,7 +20,7 @@ def max_cached_requests() -> int:
     return min(10_000, usable_memory_bytes() // 100_000)
 
 
-class RequestCache(Generic[T]):
+class RequestCache[T]:
     """Remembers the results of a parser, and evicts the least recently used."""
 
     def __init__(self, parse: Callable[..., T]) -> None:

@@ -12,7 +12,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from dataclasses import dataclass
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.message import DecodeError, Message
@@ -45,9 +45,6 @@ _VERBS_OF_WRITES = ("Write", "PartialWrite", "Delete", "Run", "Create", "Apply",
 _QUESTION_SERVICES = ("Permission", "Checks", "Lookup")
 _NO_WAIT = nullcontext()
 
-F = TypeVar("F", bound=Callable[..., Any])
-T = TypeVar("T")
-R = TypeVar("R")
 Form = Callable[[Any], Any]
 """Converts a message to the argument of a handler, or raises InvalidRequest.
 
@@ -110,7 +107,7 @@ class _HandlerWithForm(Protocol):
     form: Form
 
 
-def takes(form: Form) -> Callable[[F], F]:
+def takes[F: Callable[..., Any]](form: Form) -> Callable[[F], F]:
     """Return a decorator which declares that a handler takes the result of ``form`` instead of the message."""
 
     def marked(handler: F) -> F:
@@ -161,7 +158,7 @@ class RequestReader:
         return self.of_message(parsed or self.parse(raw))
 
 
-async def parsed_off_loop(given: T, form: Callable[[T], R], size_bytes: int) -> R:
+async def parsed_off_loop[T, R](given: T, form: Callable[[T], R], size_bytes: int) -> R:
     """Apply ``form`` to a request or a part of one, on a thread if it is large."""
     return form(given) if size_bytes <= MAX_INLINE_PARSE_BYTES else await asyncio.to_thread(form, given)
 

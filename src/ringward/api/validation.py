@@ -25,7 +25,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from keyword import iskeyword
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, cast
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor, OneofDescriptor
 from google.protobuf.message import Message
@@ -39,7 +39,7 @@ if TYPE_CHECKING:  # the stubs know what an extension extends and holds; at run 
     from google.protobuf.descriptor_pb2 import FieldOptions, OneofOptions
     from google.protobuf.internal.extension_dict import _ExtensionFieldDescriptor
 
-_Validator: TypeAlias = Callable[[Message], str | None]
+type _Validator = Callable[[Message], str | None]
 """Returns None for a valid message, else the first failure in the words clients read."""
 
 _CAUSED_BY = ": embedded message failed validation | caused by: "

@@ -62,7 +62,7 @@ def claims_of(payload: bytes) -> dict[str, object]:
     """
     try:
         claims = json.loads(payload)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         claims = None
     if not isinstance(claims, dict):
         raise Unauthenticated("the claims of the token are not a JSON object", ErrorCode.INVALID_CLAIMS)

@@ -211,7 +211,7 @@ def _usable(entry: object) -> Iterator[tuple[tuple[str, str], AllowedPublicKeys]
     try:
         # Any of the methods will do: they all belong to one type of key.
         key = PyJWK(entry, min(methods)).key
-    except (PyJWTError, ValueError, TypeError):
+    except PyJWTError, ValueError, TypeError:
         return
     if isinstance(key, RSAPublicKey) and key.key_size < _MIN_RSA_BITS:
         return

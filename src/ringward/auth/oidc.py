@@ -130,7 +130,7 @@ def signer_of(token: str, methods: Collection[str]) -> tuple[str, str]:
     """
     try:
         header = _JWS.get_unverified_header(token)
-    except (PyJWTError, UnicodeError):
+    except PyJWTError, UnicodeError:
         header = None
     # PyJWT accepts a critical extension and padding, which we don't.
     if header is None or "crit" in header or "=" in token:

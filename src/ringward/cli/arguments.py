@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -24,7 +24,6 @@ from ringward.tools.documents.documents import STANDARD_INPUT, read_document
 DOCUMENT_PATH = click.Path(allow_dash=True, readable=False)
 """The type of arguments for ``read_document``: shells complete file names for it."""
 
-_T = TypeVar("_T", bound=Relationship | RelationTuple | Attribute)
 
 if TYPE_CHECKING:
     _ParamType = click.ParamType[Any]
@@ -49,7 +48,9 @@ class TextForm(_ParamType):
             self.fail(str(error), param, ctx)
 
 
-def parse_texts(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T]:
+def parse_texts[T: Relationship | RelationTuple | Attribute](
+    parse: Callable[[str], T], texts: Iterable[str]
+) -> Iterator[T]:
     """Parse each text and yield the items; ``-`` stands for the lines of standard input.
 
     Warns if there are none, since the command before the pipe may have failed.
@@ -70,7 +71,9 @@ def parse_texts(parse: Callable[[str], _T], texts: Iterable[str]) -> Iterator[_T
             raise click.UsageError(str(error)) from error
 
 
-def parse_lines(parse: Callable[[str], _T], lines: Iterable[str], *, place: str) -> Iterator[_T]:
+def parse_lines[T: Relationship | RelationTuple | Attribute](
+    parse: Callable[[str], T], lines: Iterable[str], *, place: str
+) -> Iterator[T]:
     """Parse each line that is not blank, and yield the items.
 
     Raises:
@@ -84,7 +87,7 @@ def parse_lines(parse: Callable[[str], _T], lines: Iterable[str], *, place: str)
             raise InvalidRequest(f"{place}:{number}: {error}") from error
 
 
-def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
+def _valid_item[T: Relationship | RelationTuple | Attribute](parse: Callable[[str], T], text: str) -> T:
     """Parse a text, and validate its names and ids.
 
     A node validates them too, but its error would name only a field of the request.
@@ -105,7 +108,9 @@ def _valid_item(parse: Callable[[str], _T], text: str) -> _T:
     return _warn_of_list(item)
 
 
-def _warn_of_list(item: _T) -> _T:
+def _warn_of_list[T: Relationship | RelationTuple | Attribute](
+    item: T,
+) -> T:
     """Warn if the item is an attribute whose list value looks mistyped, and return the item."""
     if warning := list_warning(item):
         warn(warning)

@@ -42,8 +42,8 @@ def choose_file(named: Path | None, folder: Path = Path()) -> ChosenFile:
     warnings = []
     for path in (folder / "config" / name for name in FILE_NAMES):
         try:
-            is_regular = stat.S_ISREG(path.stat().st_mode)  # is_file() hides all errors since Python 3.14
-        except (FileNotFoundError, NotADirectoryError):
+            is_regular = stat.S_ISREG(path.stat().st_mode)  # is_file() hides all errors
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError:
             if chosen:
@@ -73,7 +73,7 @@ def _may_have_sections(path: Path) -> bool:
     """Return False only if it is certain that the file has no section of the settings."""
     try:
         text = decode_text(read_limited(path))
-    except (InvalidRequest, OSError, ValueError):
+    except InvalidRequest, OSError, ValueError:
         return True
     try:
         root = read_yaml(text, name=str(path))

@@ -111,7 +111,7 @@ def _ensure_files_are_used(layers: LayeredOptions) -> None:
 def _has_own_authorities() -> bool:
     """Return whether the driver will find certificate authorities where libpq looks for them by default."""
     try:
-        Path("~/.postgresql/root.crt").expanduser().stat()  # exists() hides all errors since Python 3.14
+        Path("~/.postgresql/root.crt").expanduser().stat()  # exists() hides all errors
     except OSError as error:  # public authorities must not stand in for a file that is only unreadable
         return not isinstance(error, FileNotFoundError | NotADirectoryError)
     return True

@@ -234,7 +234,7 @@ def _admits(schema: CompiledSchema, row: StoredRow) -> bool:
             admit_attribute(schema, row)
         else:
             admit_tuple(schema, row.key)
-    except (NotFound, InvalidRequest):
+    except NotFound, InvalidRequest:
         return False
     return True
 

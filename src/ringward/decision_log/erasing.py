@@ -58,7 +58,7 @@ def _files_of(path: Path, done: set[int]) -> dict[int, Path]:
     files = {}
     for each in (path, *path.parent.glob(f"{glob.escape(path.name)}[.-][0-9]*")):
         with suppress(FileNotFoundError):
-            status = each.stat()  # is_file() hides all errors since Python 3.14
+            status = each.stat()  # is_file() hides all errors
             if stat.S_ISREG(status.st_mode) and status.st_ino not in done:
                 files[status.st_ino] = each
     return files

@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock, Thread
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 from weakref import finalize
 
 import structlog
@@ -34,7 +34,6 @@ from ringward.telemetry.export_queue import ExportFailed
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 _STDOUT = Path("/dev/stdout")
 _POLL_S = 0.25
@@ -392,7 +391,7 @@ async def _newest(files: Sequence[_ReadFile], wanted: LineFilter, limit: int) ->
     return newest
 
 
-def _on_thread(work: Callable[[], T]) -> asyncio.Future[T]:
+def _on_thread[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """Run a function on a new daemon thread, and return a future of its result."""
     loop = asyncio.get_running_loop()
     result: asyncio.Future[T] = loop.create_future()

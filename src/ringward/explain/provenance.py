@@ -215,7 +215,7 @@ async def _recent_deletions(
 def _is_admitted(evaluation: ExplainEvaluation, row: RelationTuple) -> bool:
     try:
         admit_tuple(evaluation.plan.schema, row)
-    except (NotFound, InvalidRequest):  # the schema has changed since
+    except NotFound, InvalidRequest:  # the schema has changed since
         return False
     return True
 

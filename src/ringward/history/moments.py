@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
@@ -34,8 +34,6 @@ from ringward.model.snapshot import Snapshot, decode_snap_token, encode_snap_tok
 from ringward.model.turns import give_way
 from ringward.schema.compiled import CompiledSchema
 from ringward.storage.base import Storage, StoredVersion, newest_entry
-
-T = TypeVar("T")
 
 _CLOCK_SKEW = timedelta(seconds=5)  # how far a caller's clock may be ahead
 _ANY_VERSION = "any"  # a placeholder, for validating a token before its schema version is known
@@ -103,7 +101,7 @@ class Moments:
         self._store = store
         self._resolver = invoker.resolver
 
-    async def answer(
+    async def answer[T](
         self,
         tenant: str,
         as_of: datetime | str,

@@ -8,19 +8,17 @@ from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property
 from hashlib import blake2b
-from typing import Any, TypeVar, dataclass_transform
+from typing import Any, dataclass_transform
 
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
-T = TypeVar("T")
-
 _canonical_json = json.JSONEncoder(sort_keys=True, check_circular=False).encode
 
 
 @dataclass_transform(frozen_default=True)
-def value_class(cls: type[T]) -> type[T]:
+def value_class[T](cls: type[T]) -> type[T]:
     """Make a hashable dataclass that is frozen for the type checker only.
 
     Every check creates several of these, and ``frozen=True`` makes that four times as slow.

@@ -93,5 +93,5 @@ def second_of_id(text: str) -> datetime | None:
     """Return the second in which the record with this id was made; None if the text is not an id."""
     try:
         return datetime.fromtimestamp(int(text[:_TIME_DIGITS], 16), UTC)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return None

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.model.check import NO_CONTEXT, Context
 from ringward.model.tuples import EntityRef, SubjectRef
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +71,7 @@ class SubjectsRequest:
     page_version: str = ""
 
 
-class PageOf(NamedTuple, Generic[T]):
+class PageOf[T](NamedTuple):
     """A request for one page of a lookup, and the number of items asked for."""
 
     of: T

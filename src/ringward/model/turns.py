@@ -19,11 +19,8 @@ from itertools import chain, islice
 from math import inf
 from threading import local
 from time import perf_counter, sleep
-from typing import TypeVar
 
 from ringward.model.current_call import current_call, waiting_for
-
-T = TypeVar("T")
 
 SLICE_S = 0.0005
 """How long long work runs before the next ``give_way`` waits."""
@@ -105,7 +102,7 @@ def give_way_on_thread() -> None:
     _thread.ends_at_s = perf_counter() + SLICE_S
 
 
-async def in_slices(items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
+async def in_slices[T](items: Sequence[T], at_once: int) -> AsyncIterator[Sequence[T]]:
     """Yield items in chunks, and let other tasks run in between.
 
     A single chunk costs no iteration of the event loop.

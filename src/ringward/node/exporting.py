@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 ExportQueues = dict[str, CountedQueue]
 """The queue of each signal that is sent, by the signal's name; metrics read their counts."""
@@ -75,7 +74,7 @@ async def metrics_sent(
 
 
 @asynccontextmanager
-async def export_running(export_queue: ExportQueue[T]) -> AsyncIterator[None]:
+async def export_running[T](export_queue: ExportQueue[T]) -> AsyncIterator[None]:
     """Run a queue while the context lasts, and flush it for a bounded time at the end."""
     async with task_group() as group:
         sending = group.create_task(export_queue.run())

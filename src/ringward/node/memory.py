@@ -212,5 +212,5 @@ def _trim() -> None:
 def _malloc_trim() -> Callable[[int], object] | None:
     try:
         return ctypes.CDLL(None).malloc_trim
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         return None

@@ -19,7 +19,7 @@ from ringward.transport.calls import GrpcListener, Method, Transport, TransportC
 
 log = structlog.get_logger(__name__)
 
-_HOW_TO_BUILD = "install Rust 1.85 or newer (https://rustup.rs), then run `make setup` or `pip install .`"
+_HOW_TO_BUILD = "install Rust 1.100 or newer (https://rustup.rs), then run `make setup` or `pip install .`"
 
 
 def chosen(transport: GrpcTransport) -> GrpcTransport:

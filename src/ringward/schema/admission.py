@@ -158,7 +158,7 @@ def is_only_a_grant(row: RelationTuple | Attribute, texts: Iterable[str]) -> boo
         try:
             schema = compile_schema(text)
             admit_row(schema, row)
-        except (InvalidRequest, LimitExceeded, NotFound):
+        except InvalidRequest, LimitExceeded, NotFound:
             continue
         if Restrictions(schema).may_be_ban(row.key if isinstance(row, Attribute) else row):
             return False

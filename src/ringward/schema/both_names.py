@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from ringward.model.renames.names import Rename
 from ringward.schema.compiled import (
@@ -23,8 +22,6 @@ from ringward.schema.compiled import (
     SetOperation,
     SubjectArrow,
 )
-
-_T = TypeVar("_T")
 
 _OtherNames = Mapping[tuple[str, str], str]  # the other name of a member, by entity type and name
 
@@ -96,9 +93,9 @@ class _NameDoubler:
         return is_declared or self._relations.get((entity.name, other_of)) == name
 
 
-def _with_others(
-    entity_type: str, members: Mapping[str, _T], others: _OtherNames, *, declared: Mapping[str, object]
-) -> dict[str, _T]:
+def _with_others[T](
+    entity_type: str, members: Mapping[str, T], others: _OtherNames, *, declared: Mapping[str, object]
+) -> dict[str, T]:
     """Return the members, followed by a copy of each renamed one under its other name, unless that is declared."""
     copies = {others[entity_type, name]: value for name, value in members.items() if (entity_type, name) in others}
     return {**members, **{name: value for name, value in copies.items() if name not in declared}}

@@ -8,12 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Generic, TypeVar
-
-N = TypeVar("N", bound=Hashable)
 
 
-def components(successors: Mapping[N, Iterable[N]]) -> Iterator[list[N]]:
+def components[N: Hashable](successors: Mapping[N, Iterable[N]]) -> Iterator[list[N]]:
     """Yield each component after all components that it leads to.
 
     Every successor must also be a key of ``successors``.
@@ -41,7 +38,7 @@ def components(successors: Mapping[N, Iterable[N]]) -> Iterator[list[N]]:
 
 
 @dataclass(slots=True)
-class _Visit(Generic[N]):
+class _Visit[N: Hashable]:
     """One frame of the depth-first search.
 
     Attributes:
@@ -53,13 +50,15 @@ class _Visit(Generic[N]):
     lowest: int
 
 
-def _enter(node: N, successors: Mapping[N, Iterable[N]], numbers: dict[N, int], waiting: dict[N, None]) -> _Visit[N]:
+def _enter[N: Hashable](
+    node: N, successors: Mapping[N, Iterable[N]], numbers: dict[N, int], waiting: dict[N, None]
+) -> _Visit[N]:
     number = numbers[node] = len(numbers)
     waiting[node] = None
     return _Visit(node, iter(successors[node]), number)
 
 
-def _leave(root: N, waiting: dict[N, None]) -> list[N]:
+def _leave[N: Hashable](root: N, waiting: dict[N, None]) -> list[N]:
     component = []
     while True:
         node, _ = waiting.popitem()

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 from functools import cached_property
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import Relationship
@@ -21,7 +21,6 @@ from ringward.schema.compiled import Arrow, CompiledSchema, RuleCall, SubjectArr
 from ringward.schema.dependencies import Edge, MemberKind, ReverseSchema
 
 _Row = RelationTuple | Relationship | EntityAttribute | Attribute
-_T = TypeVar("_T")
 
 
 def member_of(item: _Row) -> MemberKind:
@@ -189,9 +188,9 @@ def _uses_of(kind: MemberKind, reverse: ReverseSchema) -> list[Edge]:
     return [*reverse.edges.get(kind, ()), *reverse.arrows.get(kind, ())]
 
 
-def _leading_to(ends: Iterable[_T], steps: Iterable[tuple[_T, _T]]) -> frozenset[_T]:
+def _leading_to[T](ends: Iterable[T], steps: Iterable[tuple[T, T]]) -> frozenset[T]:
     """Return the ends, and all members from which steps lead to one of them."""
-    sources: dict[_T, list[_T]] = defaultdict(list)
+    sources: dict[T, list[T]] = defaultdict(list)
     for source, target in steps:
         sources[target].append(source)
     found = set(ends)

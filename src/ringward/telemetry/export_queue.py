@@ -16,13 +16,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 import structlog
 
 log = structlog.get_logger(__name__)
-
-T = TypeVar("T")
 
 
 class ExportFailed(Exception):
@@ -98,7 +96,7 @@ class CountedQueue(Protocol):
         """The current counts."""
 
 
-class ExportQueue(Generic[T]):
+class ExportQueue[T]:
     """Sends items of one kind to one destination while ``run`` is running.
 
     Args:

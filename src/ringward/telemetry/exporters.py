@@ -16,7 +16,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from importlib import import_module
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -25,8 +25,6 @@ from ringward.telemetry.destinations import Destination, Signal, Wire
 from ringward.telemetry.export_queue import ExportFailed, RejectedItems
 from ringward.telemetry.otel_environment import OtelEnvironment
 from ringward.telemetry.replies import CollectorSession, LastReply, read_grpc_replies
-
-T = TypeVar("T")
 
 _GRPC_COMPRESSIONS = {
     "none": grpc.Compression.NoCompression,
@@ -98,7 +96,7 @@ class Exporter:
             self._exporter.shutdown()
 
 
-async def in_daemon_thread(function: Callable[[], T]) -> T:
+async def in_daemon_thread[T](function: Callable[[], T]) -> T:
     """Run a blocking function in a daemon thread, and return its result.
 
     Unlike with ``asyncio.to_thread``, the process can exit while the function blocks.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TypeAlias
 
 from prometheus_client import CollectorRegistry, GCCollector, PlatformCollector, ProcessCollector
 from prometheus_client.core import (
@@ -24,8 +23,8 @@ from prometheus_client.utils import floatToGoString
 
 from ringward.telemetry.histogram import Exemplar, Histogram
 
-Labels: TypeAlias = tuple[str, ...]
-Numbers: TypeAlias = Mapping[Labels, float]
+type Labels = tuple[str, ...]
+type Numbers = Mapping[Labels, float]
 """A number for each series, by the values of its labels."""
 
 

@@ -13,7 +13,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import structlog
 from opentelemetry.sdk.logs import LogRecordLimits, ReadableLogRecord, ReadWriteLogRecord
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 _QUEUE_SIZE = 4_096
 _BATCH_SIZE = 512
@@ -144,7 +143,7 @@ async def metric_pipeline(
 
 
 @asynccontextmanager
-async def decision_sender(
+async def decision_sender[T](
     settings: LogSettings, release: str, event_of: Callable[[T], Mapping[str, object]]
 ) -> AsyncIterator[Callable[[Sequence[T]], Awaitable[RejectedItems | None]]]:
     """Yield a function that sends a batch as log records, once, and raises ExportFailed if that fails.

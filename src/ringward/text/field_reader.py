@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.model.errors import InvalidRequest
 from ringward.model.suggestions import suggestion
 from ringward.text.located_yaml import YamlList, YamlMap, YamlNode, YamlScalar, plain
-
-T = TypeVar("T")
 
 _MAX_QUOTED = 100  # how many characters of a value a message quotes, so that the value does not bury the message
 
@@ -95,7 +93,7 @@ class FieldReader:
         self.complain(field, f"expected a text, got {_describe(field.node)}")
         return ""
 
-    def parsed(self, field: Field, parse: Callable[[str], T]) -> T | None:
+    def parsed[T](self, field: Field, parse: Callable[[str], T]) -> T | None:
         """Parse a field's text, or record the InvalidRequest of ``parse`` as a problem and return None."""
         if not (text := self.text(field)):
             return None
@@ -105,7 +103,7 @@ class FieldReader:
             self.complain(field, str(error))
             return None
 
-    def required(self, section: Field, field: Field | None, name: str, parse: Callable[[str], T]) -> T | None:
+    def required[T](self, section: Field, field: Field | None, name: str, parse: Callable[[str], T]) -> T | None:
         """Parse a field like ``parsed``, and record a problem at its section if it is missing."""
         if field is None:
             self.complain(section, f"{name} is missing")

@@ -31,7 +31,7 @@ def read_secret(path: Path) -> str:
         secret = decode_text(read_limited(path)).strip()
     except OSError as error:
         raise ValueError(f"cannot read {path}: {(error.strerror or '').lower()}") from None
-    except (InvalidRequest, ValueError):
+    except InvalidRequest, ValueError:
         raise ValueError(f"{path} is not a short text file; expected a key") from None
     if len(secret.splitlines()) != 1:
         raise ValueError(f"{path} {'has several lines' if secret else 'is empty'}; expected one key")

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Collection
 from contextlib import aclosing
 from contextvars import Context
-from typing import Generic, TypeVar
 
 from google.protobuf.message import DecodeError
 from grpc_health.v1.health_pb2 import DESCRIPTOR, HealthCheckRequest, HealthCheckResponse
@@ -24,8 +23,6 @@ WATCH_HEALTH = f"/{HEALTH_SERVICE}/Watch"
 
 _WATCH_INTERVAL_S = 1.0
 _MAX_QUOTED = 100
-
-V = TypeVar("V")
 
 
 class HealthService:
@@ -82,7 +79,7 @@ def _response(*, is_serving: bool) -> bytes:
     return HealthCheckResponse(status=status).SerializeToString()
 
 
-class PolledValue(Generic[V]):
+class PolledValue[V]:
     """A value that is polled while it has followers, once for all of them."""
 
     def __init__(self, read: Callable[[], Awaitable[V]], *, interval_s: float) -> None:

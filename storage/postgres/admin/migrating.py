@@ -21,7 +21,7 @@ from datetime import datetime
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import asyncpg
 from alembic import command
@@ -44,7 +44,6 @@ from ringward.storage.postgres.rename_log import RENAMING_TENANTS
 Connect = Callable[[], Awaitable[asyncpg.Connection]]
 """Opens a connection to the writer; raises our errors."""
 
-_T = TypeVar("_T")
 
 LATEST = 0
 
@@ -206,7 +205,7 @@ class Migrations:
         async with self._locked_transaction() as connection:
             return await connection.run_sync(work)
 
-    async def _read(self, work: Callable[[Connection], _T]) -> _T:
+    async def _read[T](self, work: Callable[[Connection], T]) -> T:
         async with self._transaction() as connection:
             return await connection.run_sync(work)
 

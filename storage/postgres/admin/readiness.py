@@ -126,7 +126,7 @@ async def ensure_replica_shows_all_rows(pools: Pools) -> None:
         return
     try:
         problem = await row_security_problem(pools.reader.fetch)
-    except (Unavailable, StorageFailed):
+    except Unavailable, StorageFailed:
         return
     if problem:
         raise StorageFailed(f"on the replica, {problem}")

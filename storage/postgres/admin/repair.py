@@ -380,7 +380,7 @@ async def _run_outside_transaction(connection: PooledConnection, statement: str)
     """
     try:
         await connection.execute(statement)
-    except (asyncpg.QueryCanceledError, asyncpg.LockNotAvailableError):
+    except asyncpg.QueryCanceledError, asyncpg.LockNotAvailableError:
         if connection.is_direct:
             raise
 

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mappi
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from time import monotonic
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import asyncpg
 import structlog
@@ -32,7 +32,6 @@ from ringward.storage.postgres.settings import PostgresSettings
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 _CLEANUP_S = 2.0  # for the server to confirm that a statement is cancelled and its transaction undone
 _PROBE_COMMIT_S = 5  # keepalive during an unanswered COMMIT; a server that waits for its standby still answers probes
@@ -164,7 +163,7 @@ class Pool:
         """
         return self._connection(ErrorCode.DATASTORE)
 
-    async def read_in_transaction(self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
+    async def read_in_transaction[T](self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
         """Run read-only statements that all see one state of the database.
 
         Retries and raises as ``fetch``.
@@ -250,7 +249,7 @@ class Pool:
     def _begin(self, connection: PooledConnection, mode: str) -> str:
         return f"BEGIN ISOLATION LEVEL {mode}" if connection.has_all_settings else self._begin_with_settings[mode]
 
-    async def _read(self, work: Callable[[PooledConnection], Awaitable[T]], *, is_retry: bool = False) -> T:
+    async def _read[T](self, work: Callable[[PooledConnection], Awaitable[T]], *, is_retry: bool = False) -> T:
         """Run ``work`` on a connection, and once more if that connection was lost.
 
         This repeats ``_connection`` to avoid the cost of a context manager, which every read would pay.

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from heapq import nsmallest
-from typing import TypeVar
 
 import asyncpg
 
@@ -23,8 +22,6 @@ from ringward.storage.reads import Page, PageRequest
 from ringward.storage.scans.paging import PageRow, Scan, ScanStep, SortedRows, scan_page
 from ringward.storage.tables import Index, Restriction, Table
 from ringward.storage.tokens import page_of_rows, row_id_of
-
-T = TypeVar("T")
 
 _LED_ROWS = 5000  # the most index entries that one statement sorts, some 10 ms; more are scanned in steps
 _IDS_PER_STATEMENT = 1000
@@ -47,7 +44,7 @@ class PostgresSelection:
     sorted_rows: SortedRows | None = None
 
 
-async def read_page(
+async def read_page[T](
     reads: SnapshotReads, *, selection: PostgresSelection, page: PageRequest, make: Callable[[Sequence[object]], T]
 ) -> Page[T]:
     """Return one page of a selection.

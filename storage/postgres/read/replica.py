@@ -258,7 +258,7 @@ class ReplicaLag:
             self._unseen_heads.append((self._clock(), head))
         try:
             view = await self._replica.read_view()
-        except (Unavailable, StorageFailed):
+        except Unavailable, StorageFailed:
             view = None
         while view and self._unseen_heads and view.covers(self._unseen_heads[0][1]):
             self._unseen_heads.popleft()

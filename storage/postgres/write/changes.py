@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, islice
 from math import inf
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ringward.model.attributes import AttributeValue, EntityAttribute
 from ringward.model.periods import Period
@@ -26,9 +26,6 @@ from ringward.storage.schedule import (
     periods_after,
     schedule_change,
 )
-
-K = TypeVar("K", bound=Sequence[str])
-V = TypeVar("V")
 
 USE_INDEXES = "SET LOCAL enable_seqscan = off; SET LOCAL jit = off;"  # a disabled scan's cost would trigger the JIT
 PLAN_FOR_FILTERS = f"{USE_INDEXES} SET LOCAL plan_cache_mode = force_custom_plan;"
@@ -207,11 +204,11 @@ def array_literal(columns: Iterable[Iterable[str]]) -> str:
     return '{{"' + '"},{"'.join(escaped) + '"}}'
 
 
-def _with_places(rows: Mapping[K, str]) -> str | None:
+def _with_places[K: Sequence[str]](rows: Mapping[K, str]) -> str | None:
     return array_literal([*zip(*rows, strict=True), rows.values()]) if rows else None
 
 
-def _slices(rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
+def _slices[K: Sequence[str], V](rows: Mapping[K, V]) -> Iterator[dict[K, V]]:
     items = iter(rows.items())
     while some := dict(islice(items, _ROWS_PER_CALL)):
         yield some

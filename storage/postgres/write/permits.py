@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import asyncpg
 
@@ -26,8 +26,7 @@ from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.write.locks import NO_LOCKS, Locks, lock_statement
 from ringward.storage.write_queue import not_begun, queue_full
 
-T = TypeVar("T")
-Work = Callable[[asyncpg.Connection], Awaitable[T]]
+type Work[T] = Callable[[asyncpg.Connection], Awaitable[T]]
 """What a transaction does; each attempt runs it again from the start."""
 
 _SHORT_LOCK = "SET LOCAL lock_timeout = '20ms'; {}; SET LOCAL lock_timeout = 0"
@@ -70,7 +69,7 @@ class WritePermits:
         self._waiting = 0
         self.close = self._stalled.close
 
-    async def run(self, kind: TransactionKind, work: Work[T]) -> T:
+    async def run[T](self, kind: TransactionKind, work: Work[T]) -> T:
         """Run ``work`` in a transaction that holds the locks, and commit it.
 
         Raises as ``Pool.transaction`` and the work do, LimitExceeded if too many are waiting, and Unavailable if it
@@ -92,7 +91,7 @@ class WritePermits:
                 # then try another short attempt.
                 pause_s = min(clock() - began_s, _MAX_PAUSE_S)
 
-    async def run_alone(self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
+    async def run_alone[T](self, work: Callable[[PooledConnection], Awaitable[T]]) -> T:
         """Run ``work`` with a permit, on a connection outside a transaction; it must not wait for locks.
 
         Raises as ``run``.
@@ -100,7 +99,7 @@ class WritePermits:
         async with self._permitted(self._pool.connection()) as connection:
             return await work(connection)
 
-    async def _attempt(self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
+    async def _attempt[T](self, kind: TransactionKind, work: Work[T], pause_s: float | None) -> T:
         """Run the transaction once, with a long permit if one becomes free, and otherwise as a short attempt.
 
         Raises _LockHeld or _WorkTooLong if a short attempt was not enough.
@@ -180,7 +179,7 @@ async def _acquire(permits: asyncio.Semaphore, within_s: float | None) -> bool:
     return False
 
 
-async def _without_limit(connection: PooledConnection, work: Work[T]) -> T:
+async def _without_limit[T](connection: PooledConnection, work: Work[T]) -> T:
     connection.is_time_limited = False
     try:
         return await work(connection)
@@ -188,7 +187,7 @@ async def _without_limit(connection: PooledConnection, work: Work[T]) -> T:
         connection.is_time_limited = True
 
 
-async def _with_short_limit(connection: PooledConnection, work: Work[T]) -> T:
+async def _with_short_limit[T](connection: PooledConnection, work: Work[T]) -> T:
     try:
         async with asyncio.timeout(_SHORT_WORK_S):
             return await work(connection)

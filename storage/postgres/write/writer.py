@@ -21,7 +21,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import count
 from math import inf
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import asyncpg
 
@@ -46,8 +46,6 @@ from ringward.storage.postgres.write.transaction_record import (
     new_attempt,
     record_transaction,
 )
-
-T = TypeVar("T")
 
 MAX_DELAY_S = 0.5
 """How long a lone call may take to reach the server. It cannot be taken back if its caller gives up meanwhile."""
@@ -150,7 +148,7 @@ class PostgresWriter:
         self._announce(record.tenant, record.has_listeners)
         return record
 
-    async def run(self, work: Work[T], locks: Locks = NO_LOCKS, *, author: Author = UNKNOWN_AUTHOR) -> T:
+    async def run[T](self, work: Work[T], locks: Locks = NO_LOCKS, *, author: Author = UNKNOWN_AUTHOR) -> T:
         """Run ``work`` in a transaction, and return its result once it is durable; for data outside snapshots.
 
         The transaction leaves no record to look up, so its outcome is unknown whenever the connection is lost during
@@ -228,7 +226,7 @@ class PostgresWriter:
                     await self._back_off(tries)
         raise outcome_unknown(CONNECTION_LOST)
 
-    async def _with_retries(self, attempt: Callable[[], Awaitable[T]]) -> T:
+    async def _with_retries[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Run an attempt, and retry it after conflicts and after one lost connection."""
         conflicts = losses = 0
         while True:

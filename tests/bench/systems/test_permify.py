@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from typing import TypeVar
 
 import pytest
 from google.protobuf.message import Message
@@ -22,10 +21,8 @@ ROW = RelationTuple("document", "plan", "viewer", "group", "all", "member")
 QUESTION = Question(PLAN, "view", ANN)
 ENTITY, SUBJECT = base.Entity(type="document", id="plan"), base.Subject(type="user", id="ann")
 
-M = TypeVar("M", bound=Message)
 
-
-def sent(operation: Operation, method: str, kind: type[M]) -> M:
+def sent[M: Message](operation: Operation, method: str, kind: type[M]) -> M:
     request = ENDPOINT.request(operation)
     assert request.method == f"/base.v1.{method}"
     return kind.FromString(request.body)

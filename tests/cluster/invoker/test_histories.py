@@ -16,7 +16,6 @@ from functools import lru_cache, partial
 from itertools import count, cycle
 from math import inf
 from operator import attrgetter
-from typing import TypeVar
 
 import pytest
 from hypothesis import given, settings
@@ -84,7 +83,6 @@ __all__ = ("is_wide",)
 
 DEEP = 10_000
 HISTORIES_PER_CASE = 4  # three and six nodes, with two values of distributed.forward
-T = TypeVar("T")
 
 
 @pytest.fixture(scope="module")
@@ -249,7 +247,7 @@ class History:
 
     # --- writing ---
 
-    def _some_of(self, items: Sequence[T], most: int) -> list[T]:
+    def _some_of[T](self, items: Sequence[T], most: int) -> list[T]:
         return self.chance.sample(items, min(most, len(items)))
 
     def _write_schema(self) -> None:
@@ -353,7 +351,7 @@ class History:
             snapshot, version, verify = await (self._check if self.chance.random() < 0.8 else self._lookup)(
                 node, request
             )
-        except (NotFound, SnapshotExpired):
+        except NotFound, SnapshotExpired:
             is_deleted = request.schema_version and not self.store.has_schema(request.schema_version)
             assert is_deleted or (timelines, *removals) != (
                 self.store.timelines,

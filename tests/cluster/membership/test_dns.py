@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from unittest.mock import Mock
 
 import dns.asyncresolver
@@ -12,7 +12,7 @@ import pytest
 
 from ringward.cluster.member import Member
 from ringward.cluster.membership import dns as dns_module
-from ringward.cluster.membership.dns import DnsAnswer, DnsMembership
+from ringward.cluster.membership.dns import DnsMembership
 from ringward.model.errors import Misconfigured, Unavailable
 from tests.support.dns_server import OwnDns, dns_server
 from tests.support.patience import PATIENCE_S
@@ -280,21 +280,3 @@ def test_a_malformed_url_is_rejected(url: str, told: str) -> None:
     with pytest.raises(Misconfigured) as error:
         DnsMembership.of(url)
     assert told in str(error.value)
-
-
-@pytest.mark.parametrize("fails", [False, True])
-async def test_a_cancellation_that_the_resolver_swallows_still_ends_the_views(monkeypatch, fails) -> None:
-    async def answer_when_cancelled(*_):
-        with suppress(asyncio.CancelledError):
-            await asyncio.Event().wait()
-        if fails:
-            raise OSError
-        return DnsAnswer(frozenset(), 1.0)
-
-    monkeypatch.setattr("ringward.cluster.membership.dns._addresses", answer_when_cancelled)
-    async with aclosing(DnsMembership.of("dns://127.0.0.1/ring.test:5000").views()) as views:
-        following = asyncio.ensure_future(anext(views))
-        await asyncio.sleep(0)
-        following.cancel()
-        with pytest.raises(asyncio.CancelledError):
-            await following

@@ -12,15 +12,12 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 import grpc
 
 from tests.integration.postgres.serving import SLACK_S, revoke
 from tests.support.client import Client, explanation
 from tests.support.eventually import eventually
-
-T = TypeVar("T")
 
 DEADLINE_S = 2.0
 _PAUSE_S = 0.005
@@ -44,7 +41,7 @@ class Account:
         self._wrong: list[str] = []
         self._unclear: list[str] = []
 
-    async def outcome(self, call: Awaitable[T]) -> T | None:
+    async def outcome[T](self, call: Awaitable[T]) -> T | None:
         """What a call gives; None if it fails. It must end in its time."""
         begun_s = time.monotonic()
         try:

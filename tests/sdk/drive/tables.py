@@ -24,7 +24,7 @@ class User(Base):
 class Team(Base):
     __tablename__ = "teams"
     id: Mapped[int] = mapped_column(primary_key=True)
-    memberships: Mapped[list["Membership"]] = relationship(cascade="all, delete-orphan")
+    memberships: Mapped[list[Membership]] = relationship(cascade="all, delete-orphan")
     __ringward__ = Entity(
         relations={"member": "memberships.user_id", "admin": Related("memberships.user_id", where={"role": "admin"})}
     )

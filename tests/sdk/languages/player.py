@@ -88,5 +88,5 @@ def fits(found, expected):
         case dict():
             return isinstance(found, dict) and all(fits(found.get(key), item) for key, item in expected.items())
         case list():
-            return len(found or ()) == len(expected) and all(map(fits, found or (), expected))
+            return len(found or ()) == len(expected) and all(map(fits, found or (), expected, strict=True))
     return found == expected and isinstance(found, bool) == isinstance(expected, bool)

@@ -4,6 +4,8 @@ It runs on a thread, and works in calls that release the interpreter's lock. Pag
 keys get provisional numbers. ``finish`` sorts the keys, renumbers the rows, and sorts those in both directions. Steps
 go block by block and free their input early, which keeps the peak near ``peak_bytes``.
 """
+# NumPy gives the result of indexing by an array the type Any.
+# mypy: warn-return-any=False
 
 from __future__ import annotations
 

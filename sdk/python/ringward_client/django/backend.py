@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from functools import cache
-from typing import Any, TypeVar, Unpack, cast
+from typing import Any, Unpack, cast
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
@@ -27,7 +27,6 @@ from .testing import RefusingClient, client_setting
 
 log = logging.getLogger("ringward_client")
 
-Q = TypeVar("Q")
 
 OUTAGE = "Authorization is unavailable"
 
@@ -83,7 +82,7 @@ def verdict(user: Any, permission: str, model: Any, key: object) -> bool | None:
     return _is_superuser(user) or _check(user, permission, model, key)
 
 
-def permitted(user: Any, permission: str, queryset: Q, *, limit: int | None = None, **options: Unpack[Options]) -> Q:
+def permitted[Q](user: Any, permission: str, queryset: Q, *, limit: int | None = None, **options: Unpack[Options]) -> Q:
     """Return the queryset restricted to the rows on which the user has the permission.
 
     As with ``has_perm``, an inactive user gets no rows and a superuser all. The declared columns of the model are

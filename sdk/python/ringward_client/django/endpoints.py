@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import inspect
 from enum import Enum, auto
-from typing import Any, TypeVar
+from typing import Any
 
 from .views import (
     ASYNC_NAMES,
@@ -22,8 +22,6 @@ from .views import (
     object_getter,
     takes_no_arguments,
 )
-
-V = TypeVar("V")
 
 _METHODS = {"list": "get", "retrieve": "get"} | {action: method for method, action in GENERIC_ACTIONS.items()}
 # The default permission of an HTTP method. Any other method needs ``change``.
@@ -161,7 +159,7 @@ class Endpoint:
         return Target.LIST if is_list else Target.UNKNOWN
 
 
-def checks_itself(view: V) -> V:
+def checks_itself[V](view: V) -> V:
     """Mark a handler, view class or function view as making its own checks, so that every signed-in user can run it.
 
     ``get_object()`` and ``get_queryset()`` still check when the handler calls them.
@@ -170,7 +168,7 @@ def checks_itself(view: V) -> V:
     return view
 
 
-def public(view: V) -> V:
+def public[V](view: V) -> V:
     """Mark a handler, view class or function view as open to all signed-in users, with all rows."""
     _mark(view, "public")
     return view

@@ -295,7 +295,7 @@ class GuardedView:
             condition = self._full_condition(model, only_permitted=only_permitted)
             try:
                 return rows.filter(condition) if condition else rows
-            except (TypeError, NotSupportedError):  # a slice or a union
+            except TypeError, NotSupportedError:  # a slice or a union
                 pass
         elif not only_permitted:
             return rows

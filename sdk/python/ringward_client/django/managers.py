@@ -33,10 +33,10 @@ _ORM_NAMES = {
     *models.__all__,
 }
 _ORM_CLASSES = (models.Model, models.Manager, models.QuerySet, models.Q, models.F, models.Expression, Enum)
-# All that refer to a global, an attribute or a module in Python 3.11 to 3.15.
+# All that refer to a global, an attribute or a module in Python 3.14 and 3.15.
 _NAME_OPERATIONS = {
     *(f"{verb}_{place}" for verb in ("LOAD", "STORE", "DELETE") for place in ("ATTR", "GLOBAL", "NAME")),
-    *("LOAD_METHOD", "LOAD_SUPER_ATTR", "LOAD_FROM_DICT_OR_GLOBALS", "IMPORT_NAME", "IMPORT_FROM"),
+    *("LOAD_SUPER_ATTR", "LOAD_FROM_DICT_OR_GLOBALS", "IMPORT_NAME", "IMPORT_FROM"),
 }
 
 

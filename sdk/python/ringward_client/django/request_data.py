@@ -194,5 +194,5 @@ def _is_default(field: Any, value: Any) -> bool:
 def _stored_form(column: Any, value: Any) -> Any:
     try:
         return column.to_python(value.pk if isinstance(value, Model) else value)
-    except (ValidationError, TypeError):
+    except ValidationError, TypeError:
         return _UNKNOWN

@@ -212,7 +212,7 @@ def _present_ids(field: Any, rows: list[Any]) -> list[Any]:
     """Return the ids that some rows refer to in a field now."""
     try:
         values = [field.get_attribute(row) for row in rows]
-    except (SkipField, AttributeError, KeyError):  # a field that is only written
+    except SkipField, AttributeError, KeyError:  # a field that is only written
         return []
     if isinstance(field, ManyRelatedField):
         values = [each for value in values for each in value or ()]

@@ -90,7 +90,7 @@ def _compare_page(
     try:
         for rows in tables.batches(scan(cursor) if delivery.database.stores(declaration) else ()):
             found += (str(each)[:1000] for each in _drift(delivery, declaration, rows, shard=shard))
-    except (Unavailable, _Unresolved):
+    except Unavailable, _Unresolved:
         return progress
     except Exception as error:
         log.warning("comparing %s with its rows failed: %s", declaration.type, error)

@@ -18,13 +18,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from itertools import islice
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from ..declarations import Declaration, InvalidDeclaration, Source
 from .receipts import Receipt
 from .watches import ALL, Watch, parts_of
-
-T = TypeVar("T")
 
 DIALECTS = ("postgresql", "sqlite")
 
@@ -333,7 +331,7 @@ def by_type(entities: Iterable[str]) -> Mapping[str, set[str]]:
     return ids
 
 
-def batches(items: Iterable[T]) -> Iterator[list[T]]:
+def batches[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Yield lists of ``BATCH_SIZE`` items."""
     rest = iter(items)
     while part := list(islice(rest, BATCH_SIZE)):

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import time
 from collections.abc import Callable, Collection
-from typing import Any, TypeVar
+from typing import Any
 
 from sqlalchemy import Engine
 from sqlalchemy.util import await_only, greenlet_spawn
@@ -24,8 +24,6 @@ from .database import SqlalchemyDatabase, schemas_of
 from .tracking import EngineTracker
 
 log = logging.getLogger("ringward_client")
-
-T = TypeVar("T")
 
 
 class _OutboxBase:
@@ -121,7 +119,7 @@ class Outbox(_OutboxBase):
             shard=shard,
         )
 
-    def run_command(self, command: Callable[[Delivery], T]) -> T:
+    def run_command[T](self, command: Callable[[Delivery], T]) -> T:
         """Run a command of ``python -m ringward_client``."""
         return command(self._delivery)
 
@@ -164,7 +162,7 @@ class AsyncOutbox(_OutboxBase):
             shard=shard,
         )
 
-    def run_command(self, command: Callable[[Delivery], T]) -> T:
+    def run_command[T](self, command: Callable[[Delivery], T]) -> T:
         """Run a command of ``python -m ringward_client``, on an event loop of its own."""
 
         def run() -> T:

@@ -23,7 +23,7 @@ from contextlib import suppress
 from contextvars import Context, copy_context
 from math import inf
 from time import perf_counter
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 import structlog
 
@@ -37,7 +37,6 @@ from ringward.telemetry.spans import Span, current_span, set_span
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 BatchKey = tuple[StalenessBound, HeadNeed]
 """What the calls of a batch have in common. The batches with one key run one after the other."""
@@ -182,7 +181,7 @@ class CheckBatches:
             batch.span = current_span()
         return batch
 
-    async def run(self, tenant: str, work: Callable[[float], T]) -> T:
+    async def run[T](self, tenant: str, work: Callable[[float], T]) -> T:
         """Run ``work`` in a batch and return its result, for a call that has a task.
 
         Args:
@@ -282,7 +281,7 @@ class CheckBatches:
             del self._backlogs[flow]
 
 
-class _WaitingTask(Generic[T]):
+class _WaitingTask[T]:
     """A ``BatchEntry`` that runs its work in a copy of a task's context, and then wakes the task."""
 
     def __init__(self, flow: FlowKey, work: Callable[[float], T]) -> None:

@@ -142,7 +142,7 @@ class GrpcChecks:
             authorize(caller, self.route.rpc)
             for calls in parts:
                 caller.require_tenant(calls.tenant)
-        except (InvalidRequest, PermissionDenied):
+        except InvalidRequest, PermissionDenied:
             return None
         # Other headers differ from call to call, and are not there to read.
         call.headers = None
@@ -204,8 +204,7 @@ class _GrpcCheck(ClientCheck):
         checks.transport.taskless[call.id] = self
 
     def _read(self) -> CheckRequest:
-        request: CheckRequest
-        _, request = self._checks.reader.of_bytes(self._message, self._parsed)
+        request: CheckRequest = self._checks.reader.of_bytes(self._message, self._parsed)[1]
         return request
 
     def _named_tenant(self) -> str:

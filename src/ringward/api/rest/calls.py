@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from google.api import annotations_pb2
 from google.protobuf.descriptor import MethodDescriptor
@@ -31,8 +31,6 @@ from ringward.api.services import Rpc, StreamEndpoint, UnaryEndpoint
 from ringward.transport.calls import Metadata
 from ringward.transport.http.request import ClientLeft
 
-T = TypeVar("T")
-R = TypeVar("R")
 _MAX_INLINE_BYTES = 16 * 1024
 _PLAIN_PATH = re.compile(r"(/(\w[\w-]*|\{\w+\}))+")
 
@@ -153,7 +151,7 @@ class HttpCallContext:
         return self.admitted(exchange, rpc.name, parse, has_body=binding.has_body)
 
     @asynccontextmanager
-    async def admitted(
+    async def admitted[T](
         self, exchange: Exchange, name: str, parse: Callable[[bytes], T], *, has_body: bool = True
     ) -> AsyncIterator[T]:
         """Admit a call, read and parse its body, and yield the request; the call lasts as long as the block.
@@ -197,7 +195,7 @@ def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b
     return request
 
 
-async def converted_off_loop(convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:
+async def converted_off_loop[T, R](convert: Callable[[T], R], value: T, *, size_bytes: int) -> R:
     """Apply a function to a value, on a thread if the value is large.
 
     JSON is read at some 3 MB/s and written at 8, so it would block the event loop for 15 ms per 100 kB.

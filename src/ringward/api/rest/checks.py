@@ -62,8 +62,7 @@ class RestChecks:
         assert isinstance(handler, CheckHandler)
 
         def parse(body: bytes, fields: PathFields) -> CheckRequest:
-            request: CheckRequest
-            _, request = endpoint.reader.of_message(parse_request(endpoint.rpc, fields, body))
+            request: CheckRequest = endpoint.reader.of_message(parse_request(endpoint.rpc, fields, body))[1]
             return request
 
         return RestChecks(

@@ -76,7 +76,7 @@ def packed_type(type_url: str) -> Descriptor | None:
     """Return the type that an Any's type URL names, or None if it is not known."""
     try:
         return Default().FindMessageTypeByName(type_url.rpartition("/")[2])
-    except (KeyError, TypeError):  # the latter for an unpaired surrogate
+    except KeyError, TypeError:  # the latter for an unpaired surrogate
         return None
 
 

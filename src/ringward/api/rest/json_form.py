@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import cache
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import webencodings
 from google.protobuf import json_format
@@ -26,7 +26,6 @@ from ringward.api.rest.json_printer import print_value, printer_of
 from ringward.api.rest.json_reader import fill_plain
 from ringward.model.errors import InvalidRequest
 
-M = TypeVar("M", bound=Message)
 _ANY = "google.protobuf.Any"
 _FIELD_PREFIXES = re.compile(r"^(Failed to parse \S+ field: )+")
 _PARSE_ERRORS = (json_format.ParseError, ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
@@ -51,7 +50,7 @@ def to_object(message: Message) -> dict[str, Any]:
     return written
 
 
-def from_json(body: bytes, kind: type[M], policy: FieldPolicy | None = None) -> M:
+def from_json[M: Message](body: bytes, kind: type[M], policy: FieldPolicy | None = None) -> M:
     """Parse JSON into a message; an empty body gives a message without fields.
 
     Args:

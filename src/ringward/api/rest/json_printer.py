@@ -12,7 +12,7 @@ from base64 import b64encode
 from collections.abc import Callable
 from functools import cache
 from json.encoder import encode_basestring
-from typing import Any, TypeAlias
+from typing import Any
 
 from google.protobuf import json_format
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 
 from ringward.api.rest.field_names import is_well_known, map_value_of
 
-Printer: TypeAlias = Callable[[Any], str]
+type Printer = Callable[[Any], str]
 
 print_value: Printer = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 """Returns the JSON of a plain Python value, without blanks."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any
 
 from google.protobuf.any_pb2 import Any as PackedAny
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
@@ -19,10 +19,10 @@ from google.protobuf.struct_pb2 import NULL_VALUE, Struct, Value
 
 from ringward.api.rest.field_names import is_well_known, map_value_of, packed_type
 
-_Fill: TypeAlias = Callable[[Any, Any, int], None]
+type _Fill = Callable[[Any, Any, int], None]
 """Fills a message, list or map from a JSON value at a depth. Raises ValueError if the value is not plain."""
 
-_Fields: TypeAlias = dict[str, tuple[str, tuple[type, ...], _Fill]]
+type _Fields = dict[str, tuple[str, tuple[type, ...], _Fill]]
 """By JSON name: the field's name, the types that are assigned to it directly, and the function for other values."""
 
 _MAX_DEPTH = 30  # json_format counts up to two levels for each of ours, and refuses more than 100
@@ -43,7 +43,7 @@ def fill_plain(message: Message, value: object, *, is_strict: bool) -> bool:
     """
     try:
         _fill_of(message.DESCRIPTOR, is_strict)(message, value, 0)
-    except (ValueError, OverflowError):  # protobuf raises these, too: for a lone surrogate or a number out of range
+    except ValueError, OverflowError:  # protobuf raises these, too: for a lone surrogate or a number out of range
         return False
     return True
 

@@ -10,7 +10,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from math import inf
-from typing import TypeVar
 
 from ringward.api.atomic_change import (
     admit_filter,
@@ -75,9 +74,6 @@ from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Bundle, Changeset, Storage
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 from ringward.storage.renames.twins import names_in, names_in_change
-
-M = TypeVar("M")
-T = TypeVar("T")
 
 _ITEMS_PER_SLICE = 100
 
@@ -378,7 +374,7 @@ def _tuple_from_text(text: str) -> RelationTuple:
     return row
 
 
-async def _converted(messages: Sequence[M], convert: Callable[[M], T]) -> Sequence[T]:
+async def _converted[M, T](messages: Sequence[M], convert: Callable[[M], T]) -> Sequence[T]:
     items: list[T] = []
     async for some in in_slices(messages, _ITEMS_PER_SLICE):
         items += map(convert, some)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from google.protobuf.internal.containers import RepeatedCompositeFieldContainer as Repeated
 from google.protobuf.message import Message
@@ -28,9 +28,7 @@ MAX_RESPONSE_BYTES = 4_000_000  # of the items; with a token the response stays 
 ITEM_BYTES = 5  # the tag and the length before an item
 _DEFAULT_ITEMS = 50
 _ITEMS_PER_SLICE = 100
-T = TypeVar("T")
-M = TypeVar("M", bound=Message)
-Fill = Callable[[M, T], None]
+type Fill[M: Message, T] = Callable[[M, T], None]
 """Sets the fields of an empty message to those of an item."""
 
 
@@ -43,7 +41,7 @@ def page_request(asked: int, token: str) -> PageRequest:
     return PageRequest(min(asked or _DEFAULT_ITEMS, MAX_ITEMS), token)
 
 
-async def permitted_tenants(
+async def permitted_tenants[T](
     read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, *, id_of: Callable[[T], str]
 ) -> Page[T]:
     """Return a page of tenants in order of id, with only those that the caller may use.
@@ -62,7 +60,7 @@ async def permitted_tenants(
     return Page(found[: page.size], token_of(id_of(found[page.size])) if len(found) > page.size else "")
 
 
-async def fill_page(
+async def fill_page[M: Message, T](
     messages: Repeated[M], read: Callable[[PageRequest], Awaitable[Page[T]]], page: PageRequest, fill: Fill[M, T]
 ) -> str:
     """Read a page into a response, and return the token of the next page.
@@ -79,7 +77,7 @@ async def fill_page(
         del messages[:]
 
 
-def copying(message_of: Callable[[T], M]) -> Fill[M, T]:
+def copying[T, M: Message](message_of: Callable[[T], M]) -> Fill[M, T]:
     """Return a ``Fill`` that copies the message which a function returns."""
     return lambda message, item: message.CopyFrom(message_of(item))
 
@@ -90,7 +88,7 @@ class ResponseSpace:
     def __init__(self) -> None:
         self._left_bytes = MAX_RESPONSE_BYTES
 
-    async def add(self, messages: Repeated[M], items: Sequence[T], fill: Fill[M, T]) -> bool:
+    async def add[M: Message, T](self, messages: Repeated[M], items: Sequence[T], fill: Fill[M, T]) -> bool:
         """Add a message for each item that fits, in turns, and return whether all did.
 
         The first item always fits.

@@ -220,7 +220,7 @@ class _IncomingCall(BatchedCall):
                 async with asyncio.timeout(_READ_BACK_S):
                     await tenants.read_back(tenant)
             self._end(b"", None)
-        except (AuthzError, DecodeError, TimeoutError):
+        except AuthzError, DecodeError, TimeoutError:
             tenants.record_missed_write()
             details = pb.AnswerDetails(refusal="it could not read the write back")
             # Make the called node avoid this one, or each write would wait for it for as long as it is cut off.
@@ -241,7 +241,7 @@ class _IncomingCall(BatchedCall):
                 status.is_connected = not tenants.is_writer_lost
                 status.head_age_s = tenants.now() - tenants.read_at
             self._end(status.SerializeToString(), pb.AnswerDetails())
-        except (AuthzError, DecodeError):
+        except AuthzError, DecodeError:
             self._end(b"", pb.AnswerDetails(refusal="it could not read the head"))
         finally:
             self._task = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -33,13 +33,9 @@ from ringward.proto.ringward.v1 import lookup_pb2
 
 Read = FilterRequest | ExpandRequest | PermissionsRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
 
-T = TypeVar("T")
-R = TypeVar("R", bound=Read)
-M = TypeVar("M", bound=Message)
-
 
 @dataclass(frozen=True)
-class ReadHandler(Generic[R, M]):
+class ReadHandler[R: Read, M: Message]:
     """The handler of a lookup or an expansion, which is answered by a node that holds the tenant.
 
     Attributes:
@@ -139,7 +135,7 @@ def state_request(
     return StateRequest(asked.tenant, asked.snap_token, version, bound, terms, use)
 
 
-async def read_rows(
+async def read_rows[T](
     invoker: Invoker,
     tenant: str,
     read: Callable[[Snapshot], Awaitable[T]],

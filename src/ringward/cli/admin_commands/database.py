@@ -11,7 +11,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial, wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -94,8 +94,6 @@ def _names_no_engine(configuration: Configuration) -> bool:
     is_default = configuration.origins["database.engine"].source is ValueSource.DEFAULT
     return is_default and not any("database.engine:" in problem for problem in configuration.problems)
 
-
-_T = TypeVar("_T")
 
 # What reverting each migration loses. All are listed, so that a new one is never called harmless by default.
 _LOSSES = {
@@ -196,8 +194,8 @@ def wait(database: DatabaseSettings, timeout: float) -> None:
     say("all migrations are applied")
 
 
-def _run(work: Callable[[], Awaitable[_T]]) -> _T:
-    async def run() -> _T:
+def _run[T](work: Callable[[], Awaitable[T]]) -> T:
+    async def run() -> T:
         return await work()
 
     try:

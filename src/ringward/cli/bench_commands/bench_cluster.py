@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -25,8 +25,6 @@ from ringward.cli.exit_codes import common_exit_codes
 from ringward.cli.node_commands.command import FAILED, ClientCommand, connection_flags, read_duration
 from ringward.cli.node_commands.questions import context_of, context_options
 from ringward.tools.client.connection import NodeAccess, NodeClient
-
-_F = TypeVar("_F", bound=Callable[..., Any])
 
 _CHECKS_EPILOG = """\b
 Examples:
@@ -61,7 +59,7 @@ def _read_target(context: click.Context, option: click.Parameter, text: str | No
     return limit_s
 
 
-def _load_options(command: _F) -> _F:
+def _load_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options that both commands have."""
     rate = click.FloatRange(1, 1e6)
     options = (

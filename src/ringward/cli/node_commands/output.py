@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -14,11 +14,8 @@ from ringward.text.escapes import one_line, printable, printable_json
 
 _REPLACED = "snap_token_replaced"
 
-_T = TypeVar("_T")
-_F = TypeVar("_F", bound=Callable[..., Any])
 
-
-def format_options(formats: Sequence[str], explanation: str) -> Callable[[_F], _F]:
+def format_options[F: Callable[..., Any]](formats: Sequence[str], explanation: str) -> Callable[[F], F]:
     """Return a decorator that adds --output, with its short forms -o and --json.
 
     Args:
@@ -41,12 +38,12 @@ def format_options(formats: Sequence[str], explanation: str) -> Callable[[_F], _
     return lambda command: output(as_json(command))
 
 
-def output_option(command: _F) -> _F:
+def output_option[F: Callable[..., Any]](command: F) -> F:
     """Give a command the formats of ``print_one`` and ``print_each``."""
     return format_options(["text", "json", "jsonl"], "Lines for people, one JSON value, or one on each line.")(command)
 
 
-def list_output_option(command: _F) -> _F:
+def list_output_option[F: Callable[..., Any]](command: F) -> F:
     """Give a command the formats of ``print_list``."""
     explanation = (
         "Lines for people, a JSON list, a value on each line, or an object with results and snap_token_replaced."
@@ -62,7 +59,7 @@ def print_one(value: object, text: str, output: str) -> None:
         click.echo(printable_json(_json(value, indent=2 if output == "json" else None)))
 
 
-def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callable[[_T], object], output: str) -> int:
+def print_each[T](items: Iterable[T], *, text: Callable[[T], str], value: Callable[[T], object], output: str) -> int:
     """Print the items as they arrive, as lines or as a JSON list, and return their number."""
     items = _started(items)
     lines = (
@@ -75,11 +72,11 @@ def print_each(items: Iterable[_T], *, text: Callable[[_T], str], value: Callabl
     return count - 2 if output == "json" else count
 
 
-def print_list(
-    items: Iterable[_T],
+def print_list[T](
+    items: Iterable[T],
     *,
-    text: Callable[[_T], str],
-    value: Callable[[_T], object],
+    text: Callable[[T], str],
+    value: Callable[[T], object],
     output: str,
     state: Callable[[], dict[str, Any]],
 ) -> int:
@@ -104,7 +101,7 @@ def replacement_field(is_replaced: bool) -> dict[str, bool]:
     return {_REPLACED: True} if is_replaced else {}
 
 
-def _started(items: Iterable[_T]) -> Iterator[_T]:
+def _started[T](items: Iterable[T]) -> Iterator[T]:
     """Fetch the first item now, so that a call that fails at once leaves no opening bracket on stdout."""
     rest = iter(items)
     first = list(islice(rest, 1))

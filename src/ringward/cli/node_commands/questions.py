@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import grpc
@@ -33,9 +33,6 @@ from ringward.tools.client.pages import pages
 
 DENIED = 1
 
-_F = TypeVar("_F", bound=Callable[..., Any])
-_T = TypeVar("_T")
-_R = TypeVar("_R")
 
 _CHECK_EPILOG = """\b
 Examples:
@@ -75,7 +72,7 @@ def json_object(text: str) -> dict[str, Any]:
     return value
 
 
-def context_options(command: _F) -> _F:
+def context_options[F: Callable[..., Any]](command: F) -> F:
     """Add --with and --data, the options for the context of a question; ``context_of`` takes their values."""
     data = click.option(
         "--data", type=TextForm(json_object, "json"), default="{}", metavar="JSON", help="Context data for rules."
@@ -100,7 +97,7 @@ def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
     )
 
 
-def _question_options(command: _F) -> _F:
+def _question_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options that checks and lookups share."""
     version = click.option("--schema-version", default="", metavar="VERSION", help="Else the latest.")
     explanation = "Answer at the state of this snap token, without later revocations."
@@ -362,7 +359,7 @@ def _look_up_ids(asker: _Asker, asked: DataPattern) -> Iterator[str]:
     return chain(list(islice(found, 1)), found)
 
 
-def parse_question(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence[_T]:
+def parse_question[T](texts: Sequence[str], parse: Callable[[str], T]) -> Sequence[T]:
     """Parse a question of one or three words, and return each way in which it can be read.
 
     Three words are read first with the subject at the front, then with the subject at the end.
@@ -383,7 +380,7 @@ def parse_question(texts: Sequence[str], parse: Callable[[str], _T]) -> Sequence
     return found
 
 
-def ask_first_known(questions: Sequence[_T], ask: Callable[[_T], _R]) -> _R:
+def ask_first_known[T, R](questions: Sequence[T], ask: Callable[[T], R]) -> R:
     """Ask each reading of a question in turn, and return the first answer whose names the schema knows.
 
     Raises:

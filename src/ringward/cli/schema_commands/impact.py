@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import grpc
@@ -24,8 +24,6 @@ REFUSALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED)
 
 _MAX_TIME_LIMIT_S = 3600
 _STYLES = {"widens": "red", "narrows": "yellow", "unknown": "yellow"}
-
-_F = TypeVar("_F", bound=Callable[..., Any])
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +54,7 @@ class ImpactOptions:
         return [f"someone {verb}s or may {verb} {', '.join(found)}" for verb, found in names.items() if found]
 
 
-def impact_options(command: _F) -> _F:
+def impact_options[F: Callable[..., Any]](command: F) -> F:
     """Give a command the options of ``ImpactOptions``."""
     options = (
         click.option("--fail-on-gain", is_flag=True, help="Exit with 3 if anyone gains access, or may."),

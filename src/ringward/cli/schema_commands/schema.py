@@ -271,7 +271,7 @@ def _compile_and_warn(node: NodeClient, composed: ComposedSchema) -> CompiledSch
     """
     try:
         compiled = composed.compile() if composed.is_verbatim else compile_or_exit(composed)
-    except (InvalidSchema, LimitExceeded):
+    except InvalidSchema, LimitExceeded:
         return None  # the command reports it
     for warning in chain(map(str, composed.warnings(compiled)), stored_warnings(node, compiled)):
         warn(warning)

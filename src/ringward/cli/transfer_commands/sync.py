@@ -7,7 +7,7 @@ import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -45,10 +45,8 @@ The database may also be in ${SYNC_DATABASE_VARIABLE}, and its password in $PGPA
 
 Exit code: 0 all is in step, 1 something differs, was refused or is wrong, 2 the command failed."""
 
-_F = TypeVar("_F", bound=Callable[..., Any])
 
-
-def _database_argument(command: _F) -> _F:
+def _database_argument[F: Callable[..., Any]](command: F) -> F:
     # It takes any number, since click would quote a surplus argument, which may hold a password.
     return click.argument("places", nargs=-1, envvar=SYNC_DATABASE_VARIABLE, metavar="postgres://…")(command)
 

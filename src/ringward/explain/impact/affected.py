@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import chain
 
 from ringward.engine.plan import Plan
@@ -103,7 +104,7 @@ def _normal_form(
         case SubjectArrow(kind, name):
             return SubjectArrow(kind, names.name(kind, name))
         case _:
-            return type(rewrite), names.name(entity.name, rewrite.name)
+            return replace(rewrite, name=names.name(entity.name, rewrite.name))
 
 
 def _call_form(rule: Rule, arguments: Mapping[str, str]) -> Hashable:

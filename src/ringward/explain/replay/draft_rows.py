@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from ringward.model.renames.log import RenameLog
 from ringward.model.renames.names import DataName, NameTranslation, NameUse
@@ -26,8 +25,6 @@ from ringward.storage.reads import (
     Wanted,
     WithAttribute,
 )
-
-_T = TypeVar("_T")
 
 
 class DraftRenames:
@@ -149,8 +146,8 @@ def _translated(originals: NameTranslation, entity_type: str, names: Sequence[st
     return tuple(sorted({originals.name(entity_type, name) for name in names}))
 
 
-def _selected(
-    originals: NameTranslation, entity_type: str, names: Sequence[str], found: Mapping[str, _T]
-) -> dict[str, _T]:
+def _selected[T](
+    originals: NameTranslation, entity_type: str, names: Sequence[str], found: Mapping[str, T]
+) -> dict[str, T]:
     """Return what was found under the original of each name."""
     return {name: found[original] for name in names if (original := originals.name(entity_type, name)) in found}

@@ -1,6 +1,6 @@
 """Creates the TLS contexts of outgoing connections, which verify a server's chain and name.
 
-From 3.13 on, Python's default context also demands extensions that libpq, redis-cli, curl and Go don't, such as an
+Python's default context also demands extensions that libpq, redis-cli, curl and Go don't, such as an
 authority key identifier, or a key usage in the CA. Many private certificates lack them, among them those of managed
 services, which their users cannot replace. So no code here connects with a default context.
 

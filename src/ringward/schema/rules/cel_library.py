@@ -10,8 +10,8 @@ from ringward.model.errors import RulesUnavailable
 __all__ = ["HAS_CEL", "NO_CEL", "cel", "require_cel"]
 
 NO_CEL = (
-    "schemas with rules need the package cel-expr-python, for nodes and for commands; install Ringward with Python 3.11"
-    " to 3.14 on x86-64 or arm64 (in a checkout: make run PYTHON=python3.14), or use the container image"
+    "schemas with rules need the package cel-expr-python, for nodes and for commands; install Ringward with Python 3.14"
+    " on x86-64 or arm64 (in a checkout: make run PYTHON=python3.14), or use the container image"
 )
 
 try:

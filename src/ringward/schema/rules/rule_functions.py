@@ -101,7 +101,7 @@ def parse_values(text: str) -> dict[str, Any]:
     """
     try:
         return dict(_of_type(dict, _decode(text)))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError("the stored values are missing or not a JSON object") from None
 
 
@@ -115,7 +115,7 @@ def typed_values(parameters: Mapping[str, Parameter], values: Mapping[str, Any])
         try:
             if name in values:
                 typed[name] = _typed(values[name], parameter.type, depth=0)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise ValueError(f"parameter {name!r} is not a valid {parameter.type}") from None
     return typed
 

@@ -48,7 +48,7 @@ def shown_text(stored: str) -> str:
     """Return the ``readable_text`` of a stored text, or the text itself if it does not parse."""
     try:
         return readable_text(parse_schema(stored))
-    except (InvalidSchema, LimitExceeded):  # the canonical text of a large schema may be over the limit
+    except InvalidSchema, LimitExceeded:  # the canonical text of a large schema may be over the limit
         return stored
 
 

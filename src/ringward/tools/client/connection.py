@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -62,8 +62,6 @@ _SLOW_KEEPALIVE = {
 _DATA_WRITES = ("/base.v1.Data/Write", "/base.v1.Data/Delete", "/base.v1.Data/RunBundle", "/ringward.v1.Changes/")
 # Only gRPC's text tells a call that was never sent from one that was cut off.
 _is_unsent = re.compile("failed to connect to all addresses|DNS resolution failed|errors resolving").search
-
-_M = TypeVar("_M", bound=Message)
 
 
 @dataclass(slots=True)
@@ -191,11 +189,11 @@ class NodeClient(_WaitingConnection):
         self.on_write(self, step, response)
         return response
 
-    def call(self, method: str, request: Message, response: type[_M]) -> _M:
+    def call[M: Message](self, method: str, request: Message, response: type[M]) -> M:
         """Call a method such as ``/base.v1.Permission/Check``, and return its response or raise CallFailed."""
-        return cast("_M", self.perform(Call(method, request, response)))
+        return cast("M", self.perform(Call(method, request, response)))
 
-    def stream(self, method: str, request: Message, response: type[_M]) -> Iterator[_M]:
+    def stream[M: Message](self, method: str, request: Message, response: type[M]) -> Iterator[M]:
         """Yield the responses of a streaming method, without a time limit.
 
         Streams of Ringward's own services use keepalive pings, and fail if the connection goes silent. Other streams

@@ -12,7 +12,6 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Mapping
-from typing import TypeVar
 
 from ringward.sdk.errors import CallFailed, TokenRefusal, token_refusal
 
@@ -24,8 +23,6 @@ SMALL_BATCH = 100
 # At a fixed rate, batches are small unless that would take fewer or more calls than these.
 _MIN_CALLS_PER_S = 10
 _MAX_CALLS_PER_S = 50
-
-_T = TypeVar("_T")
 
 
 class JobPace:
@@ -64,7 +61,7 @@ class JobPace:
         )
         return True
 
-    def repeat_if_expired(self, work: Callable[[], _T]) -> _T:
+    def repeat_if_expired[T](self, work: Callable[[], T]) -> T:
         """Run work that takes a snapshot and reads it; if that expires after giving way, repeat it at full speed."""
         try:
             return work()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from copy import deepcopy
-from typing import TypeVar
 
 import grpc
 
@@ -36,24 +35,23 @@ PagedRequest = (
     | pb.PermissionLookupSubjectRequest
 )
 
-_Page = TypeVar(
-    "_Page",
-    pb.TenantListResponse,
-    backup_pb2.BackupListTenantsResponse,
-    backup_pb2.BackupListSchemasResponse,
-    BundleListResponse,
-    ReadRelationshipsResponse,
-    insight_pb2.HistoryResponse,
-    pb.SchemaListResponse,
-    pb.RelationshipReadResponse,
-    pb.AttributeReadResponse,
-    pb.PermissionLookupEntityResponse,
-    pb.PermissionLookupSubjectResponse,
-    LookupSubjectsResponse,
-)
 
-
-def pages(node: NodeClient, method: str, request: PagedRequest, response: type[_Page]) -> Iterator[_Page]:
+def pages[
+    Page: (
+        pb.TenantListResponse,
+        backup_pb2.BackupListTenantsResponse,
+        backup_pb2.BackupListSchemasResponse,
+        BundleListResponse,
+        ReadRelationshipsResponse,
+        insight_pb2.HistoryResponse,
+        pb.SchemaListResponse,
+        pb.RelationshipReadResponse,
+        pb.AttributeReadResponse,
+        pb.PermissionLookupEntityResponse,
+        pb.PermissionLookupSubjectResponse,
+        LookupSubjectsResponse,
+    ),
+](node: NodeClient, method: str, request: PagedRequest, response: type[Page]) -> Iterator[Page]:
     """Yield every page of a list, requesting each only when it is needed.
 
     Raises:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import time
-from typing import TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -13,10 +12,8 @@ from ringward.sdk.errors import Unavailable
 from ringward.sdk.steps import Call, Receive
 from ringward.tools.client.connection import CallFailed, NodeClient
 
-_M = TypeVar("_M", bound=Message)
 
-
-def receive_joined(node: NodeClient, method: str, request: Message, response: type[_M]) -> _M:
+def receive_joined[M: Message](node: NodeClient, method: str, request: Message, response: type[M]) -> M:
     """Read a stream to its end, and return one response with all of its lists and the summary.
 
     Unlike ``NodeClient.stream``, this keeps to the client's timeout, and to the keepalive of ``without_timeout``.

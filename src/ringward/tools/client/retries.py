@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from threading import Event
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import grpc
 from google.protobuf.message import Message
@@ -22,8 +22,6 @@ __all__ = ["TRANSIENT", "RetryingCaller", "next_pause_s"]
 _CALL_PAUSES_S = (0.2, 1, 2, 5, 10, 10, 10, 10)
 _STREAM_PAUSES_S = (1,) * 60  # they stay short, since a copy that waits for its stream holds back revocations
 _LARGE_BYTES = 1 << 20  # above this size, RESOURCE_EXHAUSTED may mean that the request is too large
-
-_M = TypeVar("_M", bound=Message)
 
 
 def next_pause_s(retries: int, *, is_stream: bool = False, has_limit: bool = True) -> float | None:
@@ -52,7 +50,7 @@ class RetryingCaller:
         self._timeout_s = timeout_s
         self._stopped = Event()
 
-    def call(self, method: str, request: Message, response: type[_M]) -> _M:
+    def call[M: Message](self, method: str, request: Message, response: type[M]) -> M:
         """Call a method with retries, and return its response.
 
         Raises:
@@ -68,7 +66,7 @@ class RetryingCaller:
             return next_pause_s(retries) if error.code in self._retried_codes else None
 
         call = Call(method, request, response, self._timeout_s)
-        return cast("_M", self._node.run(retried(call, policy), self._stopped.wait))
+        return cast("M", self._node.run(retried(call, policy), self._stopped.wait))
 
     def pages(self, call: Call) -> Iterator[Any]:
         """Yield the pages of a list, and retry each."""

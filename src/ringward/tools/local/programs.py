@@ -9,13 +9,12 @@ import signal
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import TypeAlias
 
 from ringward import die_with_parent
 from ringward.model.errors import Unavailable
 from ringward.tools.local.ports import wait_for_port
 
-Command: TypeAlias = Sequence[str | Path]
+type Command = Sequence[str | Path]
 
 _STOP_TIMEOUT_S = 15.0
 _LAST_LINES = 5

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -28,7 +28,6 @@ from ringward.tools.shadow.system import ComparedSystem, from_first_page, withou
 from ringward.tools.shadow.token_filter import is_ringward_token
 from ringward.tools.shadow.writes import WriteValidator
 
-_T = TypeVar("_T")
 _MAX_AT_ONCE = 500  # concurrent comparisons; most of them wait for a second system that is behind
 _THREADS = 16
 _PAUSES = (0.05, 0.25, 0.7)  # before the second system is asked again, as fractions of lag_s
@@ -242,7 +241,7 @@ class CallComparer:
         _ensure_answered(system, answer)
         return answer
 
-    async def _on_thread(self, work: Callable[..., _T], *arguments: Any) -> _T:
+    async def _on_thread[T](self, work: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work, *arguments)
 
     async def _send_summaries(self) -> None:

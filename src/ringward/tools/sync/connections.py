@@ -6,7 +6,7 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncpg
 from asyncpg.prepared_stmt import PreparedStatement
@@ -31,8 +31,6 @@ SET LOCAL cursor_tuple_fraction = 1; SET LOCAL lock_timeout = '2s'; SET LOCAL st
 SET LOCAL standard_conforming_strings = on; SET LOCAL extra_float_digits = 1; SET LOCAL TimeZone = 'UTC';
 SELECT set_config('search_path', concat_ws(', ', '{SCHEMA}', nullif(current_setting('search_path'), '')), true)
 """
-
-_T = TypeVar("_T")
 
 
 class SyncFailed(Exception):
@@ -124,7 +122,7 @@ class BlockingConnection:
         self._loop.run_until_complete(asyncio.sleep(0))  # the socket is closed in the loop's next iteration
         self._loop.close()
 
-    def _run(self, work: Awaitable[_T]) -> _T:
+    def _run[T](self, work: Awaitable[T]) -> T:
         try:
             return self._loop.run_until_complete(work)
         except DRIVER_ERRORS as error:

@@ -6,7 +6,6 @@ import re
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import TypeVar
 
 from ringward.model.attributes import MISTYPED_LIST, Attribute
 from ringward.model.errors import InvalidRequest
@@ -48,8 +47,6 @@ _WARNINGS = {
     "typographic": "an id has a typographic quote or dash, as word processors insert; it differs from ' and -",
     "decomposed": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
 }
-
-_Part = TypeVar("_Part", bound=Row | PlainBlock)
 
 
 class FileSource(FileReader):
@@ -112,7 +109,9 @@ class FileSource(FileReader):
         """See ``BlockSource``."""
         return self._checked_parts(partial(blocks_of, self._reader, size=size), after)
 
-    def _checked_parts(self, read: Callable[[int], Iterator[_Part]], after: int) -> Iterator[_Part | Row]:
+    def _checked_parts[Part: Row | PlainBlock](
+        self, read: Callable[[int], Iterator[Part]], after: int
+    ) -> Iterator[Part | Row]:
         part = None
         # With grants, a resumed import reads from the start: a row may conflict with one before the interruption.
         for part in read(0 if self._grants else after):
@@ -131,9 +130,7 @@ class FileSource(FileReader):
     def checked(self, row: Row) -> Row:
         """Return a row with the schema's names, and with its suspect items rejected or warned about."""
         line = row.line or row.position
-        items = []
-        for item in row.items:
-            items.append(self._checked(item, line))  # noqa: PERF401 - a comprehension costs a call in Python 3.11
+        items = [self._checked(item, line) for item in row.items]
         return row if items == row.items else Row(row.position, items, row.cells, row.line)
 
     def _is_unchanged(self, rows: PlainRows) -> bool:

@@ -77,7 +77,7 @@ class ImportLog:
             saved = parse_json(self._file.read_text("utf-8"))
             if saved.pop("version") == self._version:
                 self.progress = ImportProgress(**saved)
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             self.progress = ImportProgress()
         self._cut_rejected()
         return self.progress.position > 0

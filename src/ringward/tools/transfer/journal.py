@@ -199,7 +199,7 @@ def _batch_of(rows: Sequence[Row], tokens: Sequence[str], refused: Mapping[Any, 
     else:
         positions = [row.position for row in rows]
         size = sum(len(row.items) for row in rows)
-    steps = json.dumps([*map(sub, positions, [0, *positions])])
+    steps = json.dumps([*map(sub, positions, [0, *positions], strict=False)])
     refusals = []
     if refused:
         refusals = [(row.position, refused[item]) for row in rows for item in row.items if item in refused]

@@ -50,7 +50,7 @@ class PlainRows(Sequence[Row]):
 
     def __iter__(self) -> Iterator[Row]:
         """Read the rows in the general way."""
-        return map(self.read_row, self.positions, self.lines)
+        return map(self.read_row, self.positions, self.lines, strict=True)
 
     @overload
     def __getitem__(self, index: int) -> Row: ...
@@ -131,7 +131,7 @@ class BlockSource(Protocol):
         ...
 
 
-def blocks_of(source: ImportSource | BlockSource, after: int, size: int) -> Generator[Row | PlainBlock, None, None]:
+def blocks_of(source: ImportSource | BlockSource, after: int, size: int) -> Generator[Row | PlainBlock]:
     """Yield the rows of any source after a position, in blocks if it can."""
     yield from source.blocks(after, size) if isinstance(source, BlockSource) else source.rows(after)
 

@@ -9,16 +9,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable
-from typing import TypeVar
 
 _log = logging.getLogger(__name__)
 
 _WARN_AFTER_S = 60
 
-_T = TypeVar("_T")
 
-
-async def warn_if_slow(query: Awaitable[_T], place: str) -> _T:
+async def warn_if_slow[T](query: Awaitable[T], place: str) -> T:
     """Return the result of a query, and log a warning if that takes over a minute."""
     message = f"{place} has not answered for {_WARN_AFTER_S} s; if it has failed over, start the command again"
     timer = asyncio.get_running_loop().call_later(_WARN_AFTER_S, _log.warning, message)

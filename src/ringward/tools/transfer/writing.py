@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import grpc
 
@@ -44,8 +44,6 @@ _CHANGES_PER_CALL = 100  # each has several items, and by default a node accepts
 
 DELETION_BUNDLE = "ringward_import_deletions"
 """The temporary bundle that ``BatchWriter.delete`` creates."""
-
-_W = TypeVar("_W", bound=Writable)
 
 
 class BatchOutcome(NamedTuple):
@@ -124,7 +122,7 @@ class BatchWriter:
         request = apply_request(self._tenant, PatternChange(delete=delete, write=write))
         return self._caller.call(APPLY, request, ApplyResponse).snap_token
 
-    def _write(self, items: Sequence[_W], send: Callable[[Sequence[_W]], str]) -> BatchOutcome:
+    def _write[W: Writable](self, items: Sequence[W], send: Callable[[Sequence[W]], str]) -> BatchOutcome:
         try:
             token = send(items)
         except CallFailed as error:

@@ -8,7 +8,6 @@ from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from ringward.model.attributes import Attribute, list_warning
 from ringward.model.check import NO_CONTEXT, Context
@@ -49,9 +48,6 @@ _BLOCK = re.compile(r"^schema[ \t]*:[ \t]*\|", re.MULTILINE)
 _DEFINITION = re.compile(r"^[ \t]*(?:extend[ \t]+)?(?:entity|rule)[ \t]+\w+[ \t]*[({]", re.MULTILINE)
 
 _Periods = MutableMapping[RelationTuple, Period]
-
-T = TypeVar("T")
-D = TypeVar("D", RelationTuple, Relationship, Attribute)
 
 
 def read_validation_file(document: SourceDocument, *, is_self_contained: bool = False) -> ValidationFile:
@@ -189,7 +185,9 @@ class _ValidationFileReader:
                 later = self._places[last[each.key]]
                 self._fields.warnings.append(f"{self._places[each]}: {each} has no effect: {later} sets another value")
 
-    def _parsed_items(self, field: Field | None, parse: Callable[[str], D]) -> tuple[D, ...]:
+    def _parsed_items[D: (RelationTuple, Relationship, Attribute)](
+        self, field: Field | None, parse: Callable[[str], D]
+    ) -> tuple[D, ...]:
         values = []
         for item in self._fields.items(field):
             value = self._parsed_item(item, parse)
@@ -200,7 +198,7 @@ class _ValidationFileReader:
                 values.append(value)
         return tuple(values)
 
-    def _parsed_item(self, field: Field, parse: Callable[[str], T]) -> T | None:
+    def _parsed_item[T](self, field: Field, parse: Callable[[str], T]) -> T | None:
         item = self._fields.parsed(field, parse)
         if warning := list_warning(item):
             self._fields.warnings.append(f"{self._fields.place_of(field)}: {warning}")
@@ -230,7 +228,7 @@ class _ValidationFileReader:
     def _change(self, field: Field) -> ChangeCase:
         sections = self._fields.section(field, ("require", "forbid", "delete", "write", "expect"))
 
-        def listed(key: str, parse: Callable[[str], T]) -> list[T]:
+        def listed[T](key: str, parse: Callable[[str], T]) -> list[T]:
             values = (self._parsed_item(item, parse) for item in self._fields.items(sections.get(key)))
             return [value for value in values if value is not None]
 
@@ -281,7 +279,7 @@ class _ValidationFileReader:
         lines = _lines(sections.get("assertions"))
         return SubjectFilterCase(entity, reference, assertions, depth, context, lines) if entity and reference else None
 
-    def _assertions(self, section: Field, field: Field | None, read: Callable[[Field], T | None]) -> dict[str, T]:
+    def _assertions[T](self, section: Field, field: Field | None, read: Callable[[Field], T | None]) -> dict[str, T]:
         entries = self._fields.entries(field) if field is not None else {}
         if not entries:
             self._fields.complain(section, "assertions are missing, so nothing would be checked")

@@ -209,7 +209,7 @@ class _TenantClient:
     tenant: str
 
     async def answer(self, method: str, request: Message) -> Message:
-        request.MergeFrom(type(request)(tenant_id=self.tenant))
+        request.tenant_id = self.tenant  # type: ignore[attr-defined]
         return await self.server.answer(method, request)
 
 

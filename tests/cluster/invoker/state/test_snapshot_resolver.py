@@ -403,7 +403,7 @@ async def play_steps(store: Store, steps: list[Step]) -> None:
         try:
             async with asyncio.timeout(20):
                 snapshot, age_s = await asked(resolver, usual_s, outage_s)
-        except (Unavailable, TimeoutError):
+        except Unavailable, TimeoutError:
             assert was_lost
             return
         assert snapshot.covers(store.acknowledged_before(arrived_s - accepted_s))

@@ -13,7 +13,7 @@ import re
 from collections.abc import Collection, Mapping
 from functools import cache
 from itertools import islice
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from ringward.api.ignored_input import warn_ignored
 from ringward.api.rest.authzen.exchange import DENIED, Unanswerable
@@ -23,7 +23,6 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault, name_fault
 from ringward.model.tuples import EntityRef, SubjectRef
 
-T = TypeVar("T")
 JsonObject = Mapping[str, Any]
 
 DEPTH = 100_000
@@ -81,7 +80,7 @@ def object_of(body: bytes) -> JsonObject:
     return expect(load_json(body), dict, "the body")
 
 
-def expect(value: object, kind: type[T], place: str) -> T:
+def expect[T](value: object, kind: type[T], place: str) -> T:
     """Check the type of a required member's value, and return it.
 
     Args:
@@ -96,7 +95,7 @@ def expect(value: object, kind: type[T], place: str) -> T:
     raise InvalidRequest(f"{place} must be {_KINDS[kind]}, got {found}")
 
 
-def optional(value: object, kind: type[T], place: str) -> T:
+def optional[T](value: object, kind: type[T], place: str) -> T:
     """Return the value of an optional member like ``expect``; empty or 0 if it is absent."""
     return kind() if value is None else expect(value, kind, place)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ringward.api.checks.batched_call import CheckRoute
 from ringward.api.checks.check_handler import CheckHandler
@@ -26,8 +26,6 @@ from ringward.api.rest.calls import HttpCall, HttpCallContext
 from ringward.api.rest.checks import RestChecks
 from ringward.api.rest.exchange import Exchange
 from ringward.model.check import CheckRequest
-
-T = TypeVar("T")
 
 _SEARCHES = {SEARCH_SUBJECT: "subject", SEARCH_RESOURCE: "resource", SEARCH_ACTION: "action"}
 
@@ -87,7 +85,7 @@ class _BatchedEvaluations(RestChecks):
         return super().read(exchange)
 
 
-class _AuthzenCall(HttpCall, Generic[T]):
+class _AuthzenCall[T](HttpCall):
     """Serves an endpoint in a task.
 
     Args:

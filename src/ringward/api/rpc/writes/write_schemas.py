@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -35,7 +35,6 @@ from ringward.storage.base import AtomicChange, RequiredSchema
 
 log = structlog.get_logger(__name__)
 
-T = TypeVar("T")
 
 _ITEMS_PER_SLICE = 100
 
@@ -103,7 +102,7 @@ class WriteSchemas(NamedTuple):
             )
 
 
-async def under_schemas(
+async def under_schemas[T](
     invoker: Invoker, tenant: str, commit: Callable[[WriteSchemas], Awaitable[T]], *, version: str = ""
 ) -> T:
     """Call ``commit`` to validate and apply a change, and again if a new schema version has overtaken it.

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
 
 from ringward.cli.arguments import DOCUMENT_PATH
-
-_F = TypeVar("_F", bound=Callable[..., Any])
 
 _CONFLICTS = (
     ("all_tenants", "tenants"),
@@ -31,7 +29,7 @@ class RolloutOptions:
     skip_different: bool
 
 
-def rollout_options(command: _F) -> _F:
+def rollout_options[F: Callable[..., Any]](command: F) -> F:
     """Give a command the options of ``RolloutOptions``."""
     options = (
         click.option("--all-tenants", is_flag=True, help="All tenants that the key may see, registered or not."),

@@ -175,7 +175,7 @@ class ExportFile:
                 content = "\n".join(lines)
                 texts = content[1:-1].split('"\n"') if content[0] == content[-1] == '"' else ()
                 block = plain_block(numbers, lines, texts, self._row)
-                yield from [block] if block else map(self._row, numbers, lines)
+                yield from [block] if block else map(self._row, numbers, lines, strict=True)
 
     def _row_lines(self, after: int) -> Iterator[tuple[int, str]]:
         return (each for each in self._verified_lines() if each[0] > after and not each[1].startswith(_DEFINITIONS))

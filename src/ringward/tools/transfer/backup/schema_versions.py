@@ -164,7 +164,7 @@ def is_same_schema(first: str, second: str) -> bool:
     """Return whether two texts define the same schema, apart from layout, comments and the order of definitions."""
     try:
         return first == second or _normalized(first) == _normalized(second)
-    except (InvalidSchema, LimitExceeded, NotPrintable):
+    except InvalidSchema, LimitExceeded, NotPrintable:
         return False
 
 

@@ -89,5 +89,5 @@ def _parts_of(column: str | None, cell: str) -> list[tuple[str, str]]:
     try:
         entries = parse_values(cell).items()
         return [(_PARTS[key], value if isinstance(value, str) else json.dumps(value)) for key, value in entries]
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise InvalidRequest(f"has a condition that is not an object with name and context: {cell}") from None

@@ -175,7 +175,7 @@ class JsonMapper:
             body = self._body_of(value, line)
         except InvalidSchemaBody as error:
             raise UnusableFile(f"{place}:{line}: {error}") from error
-        except (InvalidRequest, ValueError):
+        except InvalidRequest, ValueError:
             return ()  # the import rejects it
         if body is None:
             return [value] if isinstance(value, dict) else ()

@@ -61,7 +61,7 @@ def _spans_lines(head: str) -> bool:
         if not _may_continue(error):
             return False
         end = error.pos
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     # In JSON lines, a first line that lacks its end makes the decoder fail in the second line. So an unfinished value
     # shows that values span lines only if it reaches a third.
@@ -78,9 +78,7 @@ def _described(error: json.JSONDecodeError) -> str:
     rest = error.doc[error.pos : error.pos + _MAX_TOKEN]
     if advice := why_not_json(rest):
         return f"{error.msg}; {advice}"
-    # Python 3.13 points at the comma, and earlier versions at the bracket.
-    comma = _TRAILING_COMMA.match(error.doc, max(error.doc.rfind(",", 0, error.pos + 1), 0))
-    if comma and comma.end() > error.pos:
+    if comma := _TRAILING_COMMA.match(error.doc, error.pos):
         return f"{error.msg}; remove the comma before {comma[1]!r}"
     if error.msg.startswith("Invalid control") and rest.startswith(("\r", "\n")):
         return "a string does not end in its line; write each line break in it as \\n"

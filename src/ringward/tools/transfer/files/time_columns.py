@@ -55,7 +55,7 @@ def parse_date_format(text: str) -> str:
         return text
     sample = datetime(2027, 11, 23, 17, tzinfo=UTC)
     with suppress(ValueError, re.error):
-        if not re.search("%[^%a-zA-Z]*[EO]?[YyGFD]", text):  # no year, of which strptime warns since Python 3.13
+        if not re.search("%[^%a-zA-Z]*[EO]?[YyGFD]", text):  # no year, of which strptime warns
             raise ValueError(text)
         read = _by_format(sample.strftime(text), text)
         if read.date() == sample.date() and read.hour in (0, sample.hour) and not re.search("%[ZcxX]", text):

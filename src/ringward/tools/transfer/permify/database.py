@@ -13,7 +13,7 @@ import asyncio
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncpg
 
@@ -31,7 +31,6 @@ _ROWS_AT_ONCE = 5000
 _BEGIN_TIMEOUT_S = 30.0
 
 _LIVE = "expired_tx_id IN ('9223372036854775807', '0')"  # 0 in databases from before September 2025
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +114,7 @@ class PermifyDatabase:
             self._connection.terminate()
         self._runner.close()
 
-    def run(self, work: Awaitable[_T]) -> _T:
+    def run[T](self, work: Awaitable[T]) -> T:
         """Run a coroutine of the driver and return its result, raising as ``snapshot`` does."""
         try:
             return self._runner.run(warn_if_slow(work, self.place))

@@ -14,7 +14,7 @@ import sqlite3
 from collections.abc import Awaitable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ringward.config.postgres_uri import is_postgres_address
 from ringward.config.postgres_warnings import foreign_uri
@@ -38,8 +38,6 @@ _MAY_HOLD_PASSWORD = re.compile(r"://|@|=|^(postgres(ql)?|jdbc):", re.IGNORECASE
 _INTEGER = re.compile(r"-?[0-9]{1,19}").fullmatch
 _REAL = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[+-][0-9]{1,3})?").fullmatch
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}").fullmatch
-
-_T = TypeVar("_T")
 
 
 class ReadFailed(Exception):
@@ -165,10 +163,10 @@ class _Postgres:
         self._connection.terminate()
         self._runner.close()
 
-    def _run(self, work: Awaitable[_T]) -> _T:
+    def _run[T](self, work: Awaitable[T]) -> T:
         # Pass the result through a list. If the task returned it, asyncio.Runner would build a repr of all the rows
         # when it restores the handler of SIGINT.
-        results: list[_T] = []
+        results: list[T] = []
 
         async def wait() -> None:
             results.append(await warn_if_slow(work, self._place))
