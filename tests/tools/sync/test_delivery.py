@@ -255,3 +255,18 @@ def test_an_id_that_is_too_long_for_an_index_is_refused_and_fails_no_write(empty
     assert empty.stored() == set()
     assert empty.change("UPDATE m SET team = left(team, 1024)") == "visible"
     assert ([*map(len, empty.stored())], empty.status()["refused"]) == ([1024 + len("team:#member@user:ann")], [])
+
+
+def test_a_poll_reads_one_lease_for_a_mark_even_if_the_statistics_are_of_empty_tables(app):
+    app.sql("VACUUM ANALYZE ringward_sync.ringward_outbox, ringward_sync.ringward_leases")
+    with app.connection.transaction():
+        app.sql('INSERT INTO "Document" (id) SELECT generate_series(2, 1001)')
+        app.sql(
+            "INSERT INTO ringward_sync.ringward_leases"
+            " SELECT 'document:' || n, 'other', 1e10 FROM generate_series(2, 101) n"
+        )
+        assert len(app.sql("SELECT ringward_sync.due(200, '{}', 0)")) >= 100
+        [(leases_read,)] = app.sql(
+            "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_xact_user_tables WHERE relname = 'ringward_leases'"
+        )
+    assert leases_read < 2000

@@ -39,7 +39,6 @@ CREATE INDEX ON {SCHEMA}.ringward_outbox (changed_at);
 CREATE INDEX ON {SCHEMA}.ringward_outbox (due_at);
 CREATE TABLE {SCHEMA}.ringward_leases (
   entity text COLLATE "C" PRIMARY KEY, holder text NOT NULL, ends_at float8 NOT NULL);
-CREATE INDEX ON {SCHEMA}.ringward_leases (ends_at);
 CREATE TABLE {SCHEMA}.ringward_tenants (tenant text PRIMARY KEY);
 CREATE TABLE {SCHEMA}.ringward_installation (
   format int PRIMARY KEY, owns_schema boolean NOT NULL, place text, file text, stamp text, triggers jsonb,
@@ -47,8 +46,9 @@ CREATE TABLE {SCHEMA}.ringward_installation (
   compared_at float8, drift text[] NOT NULL DEFAULT '{{}}');
 GRANT USAGE ON SCHEMA {SCHEMA} TO PUBLIC;
 """
+# NOT EXISTS would become a join, which reads all leases for each mark if the statistics are of empty tables.
 _IS_DUE = f"""due_at <= moment AND NOT {IS_COMPARISON} AND substring(entity FROM '^[^:/]*') <> ALL (skipped)
-      AND NOT EXISTS (SELECT FROM ringward_leases WHERE entity = mark.entity AND ends_at > moment)"""
+      AND coalesce((SELECT ends_at FROM ringward_leases WHERE entity = mark.entity), 0) <= moment"""
 _OF_RECEIPT = "SELECT FROM ringward_outbox WHERE changed_at BETWEEN began - 0.0000005 AND began + 0.0000005"
 _PATH = f"SET search_path = pg_catalog, {SCHEMA}, pg_temp"
 # Only a plain index scan marks the entries of delivered marks as dead, so that the next poll skips them.
