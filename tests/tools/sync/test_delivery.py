@@ -260,7 +260,10 @@ def test_an_id_that_is_too_long_for_an_index_is_refused_and_fails_no_write(empty
 def test_a_poll_reads_one_lease_for_a_mark_even_if_the_statistics_are_of_empty_tables(app):
     app.sql("VACUUM ANALYZE ringward_sync.ringward_outbox, ringward_sync.ringward_leases")
     with app.connection.transaction():
-        app.sql('INSERT INTO "Document" (id) SELECT generate_series(2, 1001)')
+        app.sql('INSERT INTO "Document" (id) VALUES (2)')
+        for _ in range(10):  # from the sixth call on, PostgreSQL may keep a plan
+            app.sql("SELECT ringward_sync.due(200, '{}', 0)")
+        app.sql('INSERT INTO "Document" (id) SELECT generate_series(3, 1001)')
         app.sql(
             "INSERT INTO ringward_sync.ringward_leases"
             " SELECT 'document:' || n, 'other', 1e10 FROM generate_series(2, 101) n"
