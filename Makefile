@@ -10,7 +10,7 @@ export PYTHONDONTWRITEBYTECODE :=
 # Go compiles only for checks and tests here, which is much quicker without optimization and debug information.
 export GOFLAGS ?= '-gcflags=all=-N -l -dwarf=false'
 
-# Empty keeps the Python of .venv, or picks one that has all wheels.
+# Empty keeps the Python of .venv, or picks one, preferably 3.14.
 PYTHON ?=
 BIN := .venv/bin
 UV := $(BIN)/uv
@@ -20,14 +20,13 @@ LIBRARIES := .venv/.libraries
 NATIVE := .venv/.native
 FETCH := $(BIN)/python .ci/fetch_programs.py
 
-# Fetched programs come first, since they may replace an installed one that is too old.
 export PATH := $(CURDIR)/.venv/programs/bin:$(PATH):$(HOME)/.cargo/bin:/usr/sbin
 
 # A uv that knows the registry by its own settings alone may not reach it, where pip does.
 INSTALL = { $(UV) pip install --quiet --python $(or $(2),$(BIN))/python --no-deps --require-hashes -r $(1) \
 	|| $(or $(2),$(BIN))/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 
-.PHONY: clients check-clients help setup run cluster servers rust extended-programs rust-tests ready ready-all test test-all bench check check-python check-rust docs check-docs check-docs-types fmt proto console vscode lock lock-programs clean always
+.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check check-python check-rust docs check-docs check-docs-types fmt proto console vscode lock lock-programs clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -70,9 +69,6 @@ servers: $(LIBRARIES)
 	@bash .ci/install-servers --if-possible
 	@$(FETCH) postgresql redis
 
-rust: $(LIBRARIES)
-	@$(if $(filter 0,$(RINGWARD_NATIVE)),:,$(FETCH) rust)
-
 # With -j 2 the prerequisites of `ready` and `ready-all` run side by side.
 ready: setup servers
 	@:
@@ -82,7 +78,7 @@ extended-programs:
 
 # Built here, the tests in Rust take no cores from the other tests.
 rust-tests:
-	@if command -v cargo >/dev/null; then cd native && cargo test --locked --quiet --lib --no-run; fi
+	@if bash .ci/require-rust; then cd native && cargo test --locked --quiet --lib --no-run; fi
 
 ready-all: setup extended-programs rust-tests clients docs
 	@:
@@ -108,11 +104,11 @@ clients: sdk/typescript/build/test/driver.js build/go-driver
 # plugin of schemathesis, which is slow to import.
 PYTEST = $(BIN)/python -m pytest -n 4 --dist worksteal
 
-test: rust ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
+test: ## run the tests, on real PostgreSQL and real clusters; ARGS="tests/cli -k config" runs some; SLOW=1 adds the slow tests
 	@$(MAKE) --no-print-directory -j 2 ready $(if $(SLOW),clients)
 	@$(PYTEST) --quick $(if $(SLOW),--slow) -p no:schemathesis $(ARGS)
 
-test-all: rust ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
+test-all: ## the same with the slow and the extended tests: third-party servers, Kubernetes, long histories; takes ARGS too
 	@$(MAKE) --no-print-directory -j 2 ready-all
 	@$(PYTEST) --examples 0.4 $(if $(findstring tests/kubernetes,$(ARGS)),-n 0) $(ARGS)
 
@@ -140,8 +136,8 @@ check-python: $(LIBRARIES)
 CLIPPY = PYO3_PYTHON="$(CURDIR)/$(BIN)/python" cargo clippy --quiet --locked --release --features extension-module --all-targets -- -D warnings
 
 check-rust: $(NATIVE)
-	@if command -v cargo >/dev/null; then cd native && cargo fmt --check && $(CLIPPY); \
-		else echo "native/ is not checked: there is no Rust here." >&2; fi
+	@if bash .ci/require-rust 2>/dev/null; then cd native && cargo fmt --check && $(CLIPPY); \
+		else echo "native/ is not checked. $$(bash .ci/require-rust 2>&1)" >&2; fi
 
 check-clients: $(LIBRARIES) clients ## format, lint and types of the clients in TypeScript and Go; needs Node.js and Go
 	cd sdk/typescript && npm run --silent check

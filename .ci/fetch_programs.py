@@ -12,11 +12,9 @@ import asyncio
 import fcntl
 import json
 import os
-import re
 import shutil
 import signal
 import stat
-import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -32,7 +30,6 @@ LOCKED_PLATFORM = rattler.Subdir("linux-64")
 # The virtual packages of the oldest systems that we support, as for the wheels of our libraries.
 OLDEST_LINUX = {"__unix": "0", "__linux": "4.18", "__glibc": "2.28"}
 OLDEST_MACOS = {"__unix": "0", "__osx": "11.0"}
-MIN_RUST = (1, 85)
 
 Packages = dict[str, str]
 """The SHA-256 of each package, by its path in the channel."""
@@ -47,16 +44,6 @@ def find_installed(command: str) -> str | None:
 def has_postgresql() -> bool:
     """Return whether a server is installed. Debian's is not on the PATH."""
     return any(Path("/usr/lib/postgresql").glob("*/bin/initdb")) or bool(find_installed("initdb"))
-
-
-def has_rust() -> bool:
-    """Return whether a Rust that is new enough is installed, and the C compiler that it links with."""
-    cargo = find_installed("cargo")
-    if not cargo or not find_installed("cc"):
-        return False
-    printed = subprocess.run([cargo, "--version"], capture_output=True, text=True, check=False).stdout
-    version = tuple(map(int, re.findall(r"\d+", printed)[:2]))
-    return version >= MIN_RUST
 
 
 @dataclass(frozen=True)
@@ -77,11 +64,6 @@ class Program:
 PROGRAMS = {
     "postgresql": Program(["postgresql==17.10"], ["initdb", "postgres", "psql"], has_postgresql),
     "redis": Program(["redis-server==7.2.11"], ["redis-server", "redis-cli"], lambda: find_installed("redis-server")),
-    "rust": Program(
-        ["rust==1.95.0", "gcc==14.3.0", "binutils"],
-        ["cargo", "cargo-clippy", "cargo-fmt", "rustc", "rustfmt", "cc", "ar"],
-        has_rust,
-    ),
     # `make cluster` prefers HAProxy, which conda-forge lacks.
     "traefik": Program(["traefik==3.7.1"], ["traefik"], lambda: find_installed("haproxy") or find_installed("traefik")),
 }
@@ -148,7 +130,7 @@ def record_of(path: str, checksum: str) -> rattler.RepoDataRecord:
 
 
 async def solve(program: Program, platform: rattler.Subdir) -> Packages:
-    """Choose the packages of a program, so that it and what it compiles run on the oldest system that we support."""
+    """Choose the packages of a program, so that it runs on the oldest system that we support."""
     oldest = OLDEST_MACOS if str(platform).startswith("osx-") else OLDEST_LINUX
     system = [
         rattler.GenericVirtualPackage(rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0"))

@@ -16,9 +16,10 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0} # tests upgrade from the latest release
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
+      - uses: ./.github/actions/setup-rust
       - uses: actions/setup-go@v6
-        with: {go-version: stable, cache: false}
+        with: {go-version: "1.27", cache: false}
       - run: make setup
       - run: PATH="$PATH:$CONDA/bin" .ci/install-kubernetes
       - run: .ci/install-extended

@@ -14,7 +14,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - run: make docs
       - uses: actions/upload-pages-artifact@v5
         with: {path: build/site}

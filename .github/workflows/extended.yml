@@ -14,19 +14,18 @@ jobs:
   test-all:
     runs-on: ubuntu-24.04
     timeout-minutes: 240 # the nightly run has more examples than `make test-all`, and may begin with empty caches
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0} # tests open the data of earlier releases
       - uses: actions/setup-python@v6
-        with: {python-version: "${{ matrix.python }}"}
+        with: {python-version-file: .python-version}
+      - uses: ./.github/actions/setup-rust
+      - uses: actions/setup-node@v6
+        with: {node-version: "26", package-manager-cache: false}
       - uses: actions/setup-go@v6
-        with: {go-version: stable, cache: false}
+        with: {go-version: "1.27", cache: false}
       - uses: actions/setup-java@v5
-        with: {distribution: temurin, java-version: "17"}
+        with: {distribution: temurin, java-version: "25"}
       - uses: actions/cache@v5
         with:
           path: ~/.cache/ringward

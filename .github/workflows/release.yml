@@ -40,7 +40,8 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
+      - uses: ./.github/actions/setup-rust
       - run: deploy/release wheel dist
       - uses: actions/upload-artifact@v7
         with: {name: "dist-${{ matrix.runner }}", path: dist}
@@ -52,7 +53,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - uses: azure/setup-helm@9bc31f4ebc9c6b171d7bfbaa5d006ae7abdb4310 # v5.0.1
       - run: deploy/release packages dist
       - name: Pack the Go client under the module path in the repository's variable GO_MODULE

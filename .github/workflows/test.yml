@@ -19,21 +19,19 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
+      - uses: ./.github/actions/setup-rust
       - run: make check
       - run: make check-docs
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.13", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0} # tests open the data of earlier releases
       - uses: actions/setup-python@v6
-        with: {python-version: "${{ matrix.python }}"}
+        with: {python-version-file: .python-version}
+      - uses: ./.github/actions/setup-rust
       - run: make test
   slow:
     runs-on: ubuntu-24.04
@@ -42,9 +40,12 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false, fetch-depth: 0}
       - uses: actions/setup-python@v6
-        with: {python-version: "3.11"}
+        with: {python-version-file: .python-version}
       - uses: actions/setup-go@v6
-        with: {go-version: stable, cache: false}
+        with: {go-version: "1.27", cache: false}
+      - uses: ./.github/actions/setup-rust
+      - uses: actions/setup-node@v6
+        with: {node-version: "26", package-manager-cache: false}
       - run: make check-clients
       - run: make test SLOW=1 ARGS="-m slow"
   vscode:
@@ -53,6 +54,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
+      - uses: actions/setup-node@v6
+        with: {node-version: "26", package-manager-cache: false}
       - run: make vscode
       - uses: actions/upload-artifact@v7
         with: {name: vscode-extension, path: editors/vscode/build/ringward.vsix, if-no-files-found: error}
@@ -64,6 +67,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-python@v6
         with: {python-version: "3.15"}
+      - uses: ./.github/actions/setup-rust
       - run: make run RUN_ONCE=1 PYTHON=python3.15
       - run: RINGWARD_NATIVE=0 python3.15 -m pip install .
       - run: ringward quickstart --once
@@ -74,7 +78,5 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
-      - uses: actions/setup-python@v6
-        with: {python-version: "3.13"}
       - uses: ./.github/actions/validate
         with: {files: "examples/*.yaml"}

@@ -10,10 +10,12 @@ from tests.support.programs import ROOT
 
 pytestmark = pytest.mark.extended  # creating an environment takes seconds
 
-# This Python, posing as one that lacks wheels.
-NEWER = f"""#!/bin/sh
-exec '{sys.executable}' -c "import sys; sys.version_info = (3, 15); sys._base_executable = '/bin/echo'; $2"
-"""
+
+def pose_as(file, version):
+    """Make a file run this Python, posing as another version. It prints its arguments instead of making a .venv."""
+    code = f"import sys; sys.version_info = {version}; sys._base_executable = '/bin/echo'; $2"
+    file.write_text(f"#!/bin/sh\nexec '{sys.executable}' -c \"{code}\"\n")
+    file.chmod(0o755)
 
 
 def ensure(folder, *python):
@@ -24,9 +26,8 @@ def ensure(folder, *python):
 
 @pytest.fixture
 def venv(tmp_path):
-    """An environment that was made while ``python3`` lacked wheels."""
-    (tmp_path / "python3").write_text(NEWER)
-    (tmp_path / "python3").chmod(0o755)
+    """An environment that was made while ``python3`` was 3.15."""
+    pose_as(tmp_path / "python3", (3, 15))
     (tmp_path / "python3.14").symlink_to(sys.executable)
     ensure(tmp_path).check_returncode()
     (tmp_path / ".venv" / "mark").touch()
@@ -39,6 +40,21 @@ def test_an_environment_is_kept_until_another_usable_python_is_asked_for(venv):
         assert (venv / "mark").exists()
     replaced = ensure(venv.parent, "python3")
     assert ("another Python" in replaced.stderr, replaced.stdout) == (True, "-m venv .venv\n")
+
+
+def test_a_newer_python_is_used_if_there_is_no_other_and_an_older_one_is_refused(tmp_path):
+    for name in ("python3.14", "python3", "python3.15"):
+        pose_as(tmp_path / name, (3, 13))
+    refused = ensure(tmp_path)
+    assert (refused.returncode, "Python 3.14 or newer" in refused.stderr) == (1, True)
+    pose_as(tmp_path / "python3.15", (3, 15))
+    assert ensure(tmp_path).stdout == "-m venv .venv\n"
+
+
+def test_an_environment_with_a_downloaded_rust_is_replaced(venv):
+    (venv / "programs" / "rust").mkdir(parents=True)
+    assert "downloaded Rust" in ensure(venv.parent).stderr
+    assert not (venv / "programs").exists()
 
 
 def test_a_broken_or_moved_environment_is_replaced(venv):

@@ -38,31 +38,31 @@ def write_program(file, output):
 
 
 class Machine:
-    """A machine without Rust. The package in its channel has a cargo that prints the package's version."""
+    """A machine without Redis. The package in its channel has a server that prints the package's version."""
 
     def __init__(self, folder, channel):
         self.folder = folder
-        self.fetched_cargo = folder / "programs/bin/cargo"
+        self.fetched_server = folder / "programs/bin/redis-server"
         self._channel = channel
 
     def lock(self, version, *, checksum=None):
         contents = self.folder / "contents"
-        write_program(contents / "bin/cargo", version)
+        write_program(contents / "bin/redis-server", version)
         (contents / "info").mkdir(exist_ok=True)
-        (contents / "info/files").write_text("bin/cargo\n")
-        index = {"name": "rust", "version": version, "build": "0", "build_number": 0}
+        (contents / "info/files").write_text("bin/redis-server\n")
+        index = {"name": "redis-server", "version": version, "build": "0", "build_number": 0}
         (contents / "info/index.json").write_text(json.dumps(index))
-        path = f"noarch/rust-{version}-0.tar.bz2"
+        path = f"noarch/redis-server-{version}-0.tar.bz2"
         (self.folder / "noarch").mkdir(exist_ok=True)
         with tarfile.open(self.folder / path, "w:bz2") as archive:
             for name in ("info", "bin"):
                 archive.add(contents / name, name)
         checksum = checksum or hashlib.sha256((self.folder / path).read_bytes()).hexdigest()
-        (self.folder / "lock").write_text(json.dumps({"rust": {path: checksum}}))
+        (self.folder / "lock").write_text(json.dumps({"redis": {path: checksum}}))
 
     def start_fetch(self):
-        command = [sys.executable, "-Bc", FETCH.format(folder=str(self.folder), channel=self._channel), "rust"]
-        variables = {"PATH": f"{self.fetched_cargo.parent}:{self.folder}/installed", "HOME": str(self.folder)}
+        command = [sys.executable, "-Bc", FETCH.format(folder=str(self.folder), channel=self._channel), "redis"]
+        variables = {"PATH": f"{self.fetched_server.parent}:{self.folder}/installed", "HOME": str(self.folder)}
         return subprocess.Popen(command, cwd=ROOT / ".ci", env=variables, stderr=subprocess.PIPE, text=True)
 
     def fetch(self):
@@ -82,24 +82,24 @@ def machine(tmp_path):
 
 
 def test_a_program_is_fetched_once_for_each_lock(machine):
-    for version in ("1.90", "1.91"):
+    for version in ("7.0", "7.2"):
         machine.lock(version)
-        assert "fetching rust" in machine.fetch()
+        assert "fetching redis" in machine.fetch()
         assert machine.fetch() == ""
-        assert f"echo {version}" in machine.fetched_cargo.read_text()
+        assert f"echo {version}" in machine.fetched_server.read_text()
 
 
 def test_a_package_with_another_checksum_is_refused_and_the_next_run_recovers(machine):
-    machine.lock("1.90", checksum="0" * 64)
-    assert "warning: rust is not installed, and can't be fetched" in machine.fetch()
-    assert not machine.fetched_cargo.is_symlink()
-    machine.lock("1.90")
+    machine.lock("7.0", checksum="0" * 64)
+    assert "warning: redis is not installed, and can't be fetched" in machine.fetch()
+    assert not machine.fetched_server.is_symlink()
+    machine.lock("7.0")
     machine.fetch()
-    assert machine.fetched_cargo.exists()
+    assert machine.fetched_server.exists()
 
 
 def test_ctrl_c_ends_a_download_and_the_next_run_leaves_nothing_of_it(machine):
-    machine.lock("1.90")
+    machine.lock("7.0")
     with socket.create_server(("127.0.0.1", 0)) as silent:
         stalled = Machine(machine.folder, f"http://127.0.0.1:{silent.getsockname()[1]}")
         with stalled.start_fetch() as process, silent.accept()[0]:
@@ -107,16 +107,16 @@ def test_ctrl_c_ends_a_download_and_the_next_run_leaves_nothing_of_it(machine):
             _, errors = process.communicate(timeout=PATIENCE_S)
     assert (process.returncode, errors.splitlines()[1:]) == (-signal.SIGINT, [])
     machine.fetch()
-    assert {each.name for each in (machine.folder / "programs").iterdir()} == {"bin", "rust", "rust.lock"}
+    assert {each.name for each in (machine.folder / "programs").iterdir()} == {"bin", "redis", "redis.lock"}
 
 
-def test_an_installed_rust_is_used_only_if_it_is_new_enough_and_has_a_linker(machine):
-    machine.lock("1.90")
-    for version, linker, is_used in (("1.85.0", "none", False), ("1.63.0", "cc", False), ("1.85.0", "cc", True)):
-        write_program(machine.folder / "installed/cargo", f"cargo {version}")
-        write_program(machine.folder / "installed" / linker, "")
-        machine.fetch()
-        assert machine.fetched_cargo.exists() is not is_used
+def test_an_installed_program_replaces_the_fetched_one(machine):
+    machine.lock("7.0")
+    machine.fetch()
+    assert machine.fetched_server.exists()
+    write_program(machine.folder / "installed/redis-server", "")
+    assert machine.fetch() == ""
+    assert not machine.fetched_server.is_symlink()
 
 
 def test_the_lock_has_the_versions_that_the_script_names():

@@ -201,7 +201,8 @@ def test_the_program_of_the_same_commit_is_installed(tmp_path: Path) -> None:
 
 def test_action_steps_run_the_scripts_without_interpolating_inputs() -> None:
     action = yaml.safe_load((ACTION / "action.yml").read_text(encoding="utf-8"))
-    steps = action["runs"]["steps"]
+    python, *steps = action["runs"]["steps"]
+    assert python["with"]["python-version"] == (ROOT / ".python-version").read_text(encoding="utf-8").strip()
     assert [step["run"] for step in steps] == ["$GITHUB_ACTION_PATH/install", "$GITHUB_ACTION_PATH/validate"]
     assert set(action["outputs"]) == {"result", "assertions", "held"}
 

@@ -54,9 +54,9 @@ def test_changes_run_the_quick_and_slow_tests_and_a_schedule_runs_all() -> None:
 
 
 @pytest.mark.extended
-def test_workflows_and_action_match_the_github_schemas() -> None:
+def test_workflows_and_actions_match_the_github_schemas() -> None:
     valid("github-workflows", *WORKFLOWS)
-    valid("github-actions", ACTION)
+    valid("github-actions", *ROOT.glob(".github/actions/*/action.yml"))
 
 
 @pytest.mark.extended

@@ -106,5 +106,5 @@ def _program() -> str:
     built = sorted(_CACHE.glob("consul-*/consul"))
     found = str(built[-1]) if built else shutil.which("consul")
     if found is None:
-        raise ConsulMissing("Consul is needed for tests: make test-all builds it, with Go 1.26 or newer")
+        raise ConsulMissing("Consul is needed for tests: make test-all builds it, with Go 1.27 or newer")
     return found
