@@ -43,7 +43,7 @@ func (c *Client) WriteSchema(ctx context.Context, text string, effects ...Schema
 	}
 	var headers metadata.MD
 	request := &wire.SchemaWriteRequest{TenantId: c.tenant, Schema: text}
-	response, err := change[wire.SchemaWriteResponse](ctx, c, "/base.v1.Schema/Write", request, grpc.Header(&headers))
+	response, err := c.change[wire.SchemaWriteResponse](ctx, "/base.v1.Schema/Write", request, grpc.Header(&headers))
 	if err != nil {
 		return "", err
 	}
@@ -60,7 +60,7 @@ func (c *Client) WriteSchema(ctx context.Context, text string, effects ...Schema
 // [CallFailed] with [codes.NotFound].
 func (c *Client) ReadSchema(ctx context.Context, version string) (string, error) {
 	request := &wire.BackupListSchemasRequest{TenantId: c.tenant, Version: version, PageSize: 1}
-	response, err := read[wire.BackupListSchemasResponse](ctx, c, "/ringward.v1.Backup/ListSchemas", request)
+	response, err := c.read[wire.BackupListSchemasResponse](ctx, "/ringward.v1.Backup/ListSchemas", request)
 	if err != nil {
 		return "", err
 	}
@@ -77,7 +77,7 @@ func (c *Client) ReadSchema(ctx context.Context, version string) (string, error)
 // CreateTenant registers a tenant.
 func (c *Client) CreateTenant(ctx context.Context, id, name string) error {
 	request := &wire.TenantCreateRequest{Id: id, Name: name}
-	response, err := change[wire.TenantCreateResponse](ctx, c, "/base.v1.Tenancy/Create", request)
+	response, err := c.change[wire.TenantCreateResponse](ctx, "/base.v1.Tenancy/Create", request)
 	if err == nil && response.Tenant == nil {
 		return invalidResponse("the creation of tenant %q is not confirmed", id)
 	}
@@ -86,7 +86,7 @@ func (c *Client) CreateTenant(ctx context.Context, id, name string) error {
 
 // DeleteTenant deletes a tenant with its schemas and data.
 func (c *Client) DeleteTenant(ctx context.Context, id string) error {
-	response, err := change[wire.TenantDeleteResponse](ctx, c, "/base.v1.Tenancy/Delete", &wire.TenantDeleteRequest{Id: id})
+	response, err := c.change[wire.TenantDeleteResponse](ctx, "/base.v1.Tenancy/Delete", &wire.TenantDeleteRequest{Id: id})
 	if err == nil && response.TenantId == "" {
 		return invalidResponse("the deletion of tenant %q is not confirmed", id)
 	}
@@ -97,7 +97,7 @@ func (c *Client) DeleteTenant(ctx context.Context, id string) error {
 func (c *Client) Tenants(ctx context.Context) iter.Seq2[Tenant, error] {
 	return paged(func(token string, _ int) (tenants []Tenant, next string, err error) {
 		request := &wire.TenantListRequest{PageSize: pageSize, ContinuousToken: token}
-		page, err := read[wire.TenantListResponse](ctx, c, "/base.v1.Tenancy/List", request)
+		page, err := c.read[wire.TenantListResponse](ctx, "/base.v1.Tenancy/List", request)
 		for _, each := range page.Tenants {
 			tenants = append(tenants, Tenant{each.Id, each.Name, each.CreatedAt.AsTime()})
 		}

@@ -37,13 +37,13 @@ type call struct {
 }
 
 // read calls a method that is safe to repeat. It retries while a node is unavailable or busy.
-func read[Response any](ctx context.Context, c *Client, method string, request any, options ...grpc.CallOption) (*Response, error) {
+func (c *Client) read[Response any](ctx context.Context, method string, request any, options ...grpc.CallOption) (*Response, error) {
 	response := new(Response)
 	return response, c.invoke(ctx, call{method, request, response, false, &c.readBudget, options})
 }
 
 // change retries only what a busy node refused. A repeated change could undo a later one of another caller.
-func change[Response any](ctx context.Context, c *Client, method string, request any, options ...grpc.CallOption) (*Response, error) {
+func (c *Client) change[Response any](ctx context.Context, method string, request any, options ...grpc.CallOption) (*Response, error) {
 	response := new(Response)
 	return response, c.invoke(ctx, call{method, request, response, true, &c.writeBudget, options})
 }

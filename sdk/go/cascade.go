@@ -78,7 +78,7 @@ func (c *Client) PlanCascade(ctx context.Context, cascade Cascade) (CascadePlan,
 	if err != nil {
 		return CascadePlan{}, err
 	}
-	response, err := read[wire.CascadeResponse](ctx, c.withCascadeTimeout(), "/ringward.v1.Cascade/Plan", request)
+	response, err := c.withCascadeTimeout().read[wire.CascadeResponse](ctx, "/ringward.v1.Cascade/Plan", request)
 	if err != nil {
 		return CascadePlan{}, err
 	}
@@ -105,7 +105,7 @@ func (c *Client) ApplyCascade(ctx context.Context, plan CascadePlan, options Cas
 	if options.Reason != "" {
 		c = c.Using(WithReason(options.Reason))
 	}
-	response, err := change[wire.CascadeResponse](ctx, c.withCascadeTimeout(), "/ringward.v1.Cascade/Apply", request)
+	response, err := c.withCascadeTimeout().change[wire.CascadeResponse](ctx, "/ringward.v1.Cascade/Apply", request)
 	if err != nil {
 		return CascadeResult{}, err
 	}

@@ -69,7 +69,7 @@ func MaxStaleness(bound time.Duration) QueryOption {
 
 // Check reports whether the subject has a permission or relation. It returns an error if that cannot be decided.
 func (c *Client) Check(ctx context.Context, subject Subject, target Target, options ...QueryOption) (bool, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	return c.check(ctx, q, q.question(subject, target))
 }
 
@@ -85,7 +85,7 @@ func (c *Client) Require(ctx context.Context, subject Subject, target Target, op
 
 // CheckMany answers any number of questions, in order. It returns an error if one cannot be decided.
 func (c *Client) CheckMany(ctx context.Context, questions []Question, options ...QueryOption) ([]bool, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	items := make([]*wire.PermissionBulkCheckRequestItem, len(questions))
 	for i, each := range questions {
 		items[i] = q.question(each.Subject, each.Target)
@@ -96,7 +96,7 @@ func (c *Client) CheckMany(ctx context.Context, questions []Question, options ..
 	verdicts := make([]bool, 0, len(items))
 	for batch := range slices.Chunk(items, bulkItems) {
 		request := &wire.PermissionBulkCheckRequest{TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext, Items: batch}
-		response, err := ask[wire.DecideResponse](ctx, c, q, "/ringward.v1.Checks/Decide", request)
+		response, err := c.ask[wire.DecideResponse](ctx, q, "/ringward.v1.Checks/Decide", request)
 		if err != nil {
 			return nil, err
 		}
@@ -121,14 +121,14 @@ func (c *Client) CheckMany(ctx context.Context, questions []Question, options ..
 // Permissions returns each permission of the entity's type, without its relations, and whether the subject has it.
 // It returns an error if one cannot be decided.
 func (c *Client) Permissions(ctx context.Context, subject Subject, entity Entity, options ...QueryOption) (map[string]bool, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	request := &wire.PermissionSubjectPermissionRequest{
 		TenantId: c.tenant, Context: q.wireContext, Entity: q.entity(entity), Subject: q.subject(subject),
 		Metadata: &wire.PermissionSubjectPermissionRequestMetadata{
 			SchemaVersion: q.metadata.SchemaVersion, SnapToken: q.metadata.SnapToken, Depth: c.depth, OnlyPermission: true,
 		},
 	}
-	response, err := ask[wire.PermissionSubjectPermissionResponse](ctx, c, q, "/base.v1.Permission/SubjectPermission", request)
+	response, err := c.ask[wire.PermissionSubjectPermissionResponse](ctx, q, "/base.v1.Permission/SubjectPermission", request)
 	if err != nil {
 		return nil, err
 	}
@@ -164,9 +164,9 @@ func Filter[Item any, T Target](
 
 // Explain returns why a check is allowed or denied. The key needs the role "insight".
 func (c *Client) Explain(ctx context.Context, subject Subject, target Target, options ...QueryOption) (Explanation, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	item := q.question(subject, target)
-	response, err := ask[wire.ExplainResponse](ctx, c, q, "/ringward.v1.Insight/Explain", &wire.ExplainRequest{
+	response, err := c.ask[wire.ExplainResponse](ctx, q, "/ringward.v1.Insight/Explain", &wire.ExplainRequest{
 		TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext,
 		Entity: item.Entity, Permission: item.Permission, Subject: item.Subject,
 	})
@@ -185,7 +185,7 @@ func (c *Client) Explain(ctx context.Context, subject Subject, target Target, op
 }
 
 func (c *Client) check(ctx context.Context, q *query, item *wire.PermissionBulkCheckRequestItem) (bool, error) {
-	response, err := ask[wire.PermissionCheckResponse](ctx, c, q, "/base.v1.Permission/Check", &wire.PermissionCheckRequest{
+	response, err := c.ask[wire.PermissionCheckResponse](ctx, q, "/base.v1.Permission/Check", &wire.PermissionCheckRequest{
 		TenantId: c.tenant, Metadata: q.metadata, Context: q.wireContext,
 		Entity: item.Entity, Permission: item.Permission, Subject: item.Subject,
 	})
@@ -208,7 +208,7 @@ type query struct {
 
 func (o QueryOption) modify(q *query) { o(q) }
 
-func newQuery[O LookupOption](c *Client, options []O) *query {
+func (c *Client) newQuery[O LookupOption](options []O) *query {
 	q := &query{data: map[string]any{}, metadata: &wire.PermissionCheckRequestMetadata{Depth: c.depth}}
 	for _, option := range options {
 		option.modify(q)
@@ -218,7 +218,7 @@ func newQuery[O LookupOption](c *Client, options []O) *query {
 }
 
 // ask sends a request of a query, unless an option or argument is invalid.
-func ask[Response any](ctx context.Context, c *Client, q *query, method string, request any) (*Response, error) {
+func (c *Client) ask[Response any](ctx context.Context, q *query, method string, request any) (*Response, error) {
 	if q.err != nil {
 		return new(Response), q.err
 	}
@@ -226,10 +226,10 @@ func ask[Response any](ctx context.Context, c *Client, q *query, method string, 
 		ctx = withStaleness(ctx, q.maxStaleness)
 	}
 	if q.metadata.SnapToken == "" {
-		return read[Response](ctx, c, method, request)
+		return c.read[Response](ctx, method, request)
 	}
 	var headers metadata.MD
-	response, err := read[Response](ctx, c, method, request, grpc.Header(&headers))
+	response, err := c.read[Response](ctx, method, request, grpc.Header(&headers))
 	if slices.Contains(headers.Get("ringward-snap-token"), "replaced") {
 		c.replacedToken.Do(func() {
 			slog.WarnContext(ctx, "ringward: the node answered at the newest state, since it cannot use the snap token of a call; this is logged once",

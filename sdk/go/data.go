@@ -110,7 +110,7 @@ func (c *Client) apply(ctx context.Context, change Change, notAfter *time.Time) 
 }
 
 func (c *Client) commit(ctx context.Context, method string, request any) (Result, error) {
-	response, err := change[wire.ApplyResponse](c.withMark(ctx), c, method, request)
+	response, err := c.change[wire.ApplyResponse](c.withMark(ctx), method, request)
 	switch {
 	case err != nil:
 		return Result{}, err

@@ -71,9 +71,10 @@ var (
 
 // failureIn returns the CallFailed in an error, or else an empty one.
 func failureIn(err error) *CallFailed {
-	failure := new(CallFailed)
-	errors.As(err, &failure)
-	return failure
+	if failure, ok := errors.AsType[*CallFailed](err); ok {
+		return failure
+	}
+	return new(CallFailed)
 }
 
 // failureOf translates the error of gRPC or of a context.

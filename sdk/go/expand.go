@@ -33,13 +33,13 @@ type Expansion struct {
 // Expand returns the tree of a permission or relation. It evaluates no rules; [Client.LookupSubjects] tells who has
 // the permission.
 func (c *Client) Expand(ctx context.Context, target Target, options ...QueryOption) (Expansion, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	request := &wire.PermissionExpandRequest{
 		TenantId: c.tenant, Context: q.wireContext,
 		Metadata: &wire.PermissionExpandRequestMetadata{SchemaVersion: q.metadata.SchemaVersion, SnapToken: q.metadata.SnapToken},
 	}
 	request.Entity, request.Permission = q.target(target)
-	response, err := ask[wire.PermissionExpandResponse](ctx, c, q, "/base.v1.Permission/Expand", request)
+	response, err := c.ask[wire.PermissionExpandResponse](ctx, q, "/base.v1.Permission/Expand", request)
 	if err != nil {
 		return Expansion{}, err
 	}

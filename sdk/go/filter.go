@@ -37,13 +37,13 @@ type Condition struct {
 // LookupFilter returns the condition for the rows on which the subject has the permission. It uses only the names of
 // the lookup's columns, so it also serves stores without SQL.
 func (c *Client) LookupFilter(ctx context.Context, subject Subject, lookup Lookup, options ...LookupOption) (Condition, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	request := &wire.FilterRequest{
 		TenantId: c.tenant, Metadata: q.lookupMetadata(), Context: q.wireContext,
 		EntityType: lookup.Type, Permission: lookup.Permission, Subject: q.subject(subject),
 		Columns: slices.Sorted(maps.Keys(lookup.Columns)),
 	}
-	response, err := ask[wire.FilterResponse](ctx, c, q, "/ringward.v1.Lookup/Filter", request)
+	response, err := c.ask[wire.FilterResponse](ctx, q, "/ringward.v1.Lookup/Filter", request)
 	if err != nil {
 		return Condition{}, err
 	}

@@ -82,7 +82,7 @@ type SubjectsPage struct {
 func (c *Client) LookupEntities(
 	ctx context.Context, subject Subject, lookup Lookup, options ...LookupOption,
 ) iter.Seq2[string, error] {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	encoded := q.subject(subject)
 	return paged(func(token string, count int) ([]string, string, error) {
 		page, err := c.entitiesPage(ctx, q, encoded, lookup, pageSize, token)
@@ -99,7 +99,7 @@ func (c *Client) LookupEntities(
 func (c *Client) EntitiesPage(
 	ctx context.Context, subject Subject, lookup Lookup, size int, cursor string, options ...QueryOption,
 ) (EntitiesPage, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	return c.entitiesPage(ctx, q, q.subject(subject), lookup, q.pageSize(size), cursor)
 }
 
@@ -110,7 +110,7 @@ func (c *Client) entitiesPage(
 		TenantId: c.tenant, Metadata: q.lookupMetadata(), Context: q.wireContext,
 		EntityType: lookup.Type, Permission: lookup.Permission, Subject: subject, PageSize: size, ContinuousToken: cursor,
 	}
-	page, err := ask[wire.PermissionLookupEntityResponse](ctx, c, q, "/base.v1.Permission/LookupEntity", request)
+	page, err := c.ask[wire.PermissionLookupEntityResponse](ctx, q, "/base.v1.Permission/LookupEntity", request)
 	if err != nil {
 		return EntitiesPage{}, err
 	}
@@ -119,7 +119,7 @@ func (c *Client) entitiesPage(
 
 // LookupSubjects returns all subjects of a type that have a permission.
 func (c *Client) LookupSubjects(ctx context.Context, kind SubjectType, target Target, options ...QueryOption) (Subjects, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	request := c.subjectsRequest(q, kind, target)
 	for range listAttempts {
 		if found, hasChanged, err := c.listSubjects(ctx, q, request); !hasChanged {
@@ -134,10 +134,10 @@ func (c *Client) LookupSubjects(ctx context.Context, kind SubjectType, target Ta
 func (c *Client) SubjectsPage(
 	ctx context.Context, kind SubjectType, target Target, size int, cursor string, options ...QueryOption,
 ) (SubjectsPage, error) {
-	q := newQuery(c, options)
+	q := c.newQuery(options)
 	request := c.subjectsRequest(q, kind, target)
 	request.PageSize, request.ContinuousToken = q.pageSize(size), cursor
-	page, err := ask[wire.LookupSubjectsResponse](ctx, c, q, "/ringward.v1.Lookup/Subjects", request)
+	page, err := c.ask[wire.LookupSubjectsResponse](ctx, q, "/ringward.v1.Lookup/Subjects", request)
 	if err != nil {
 		return SubjectsPage{}, err
 	}
@@ -162,7 +162,7 @@ func (c *Client) listSubjects(
 ) (found Subjects, hasChanged bool, err error) {
 	pages, err := Collect(paged(func(token string, _ int) ([]*wire.LookupSubjectsResponse, string, error) {
 		request.ContinuousToken = token
-		page, err := ask[wire.LookupSubjectsResponse](ctx, c, q, "/ringward.v1.Lookup/Subjects", request)
+		page, err := c.ask[wire.LookupSubjectsResponse](ctx, q, "/ringward.v1.Lookup/Subjects", request)
 		return []*wire.LookupSubjectsResponse{page}, page.ContinuousToken, err
 	}))
 	if err != nil {

@@ -44,14 +44,14 @@ func (c *Client) Relationships(ctx context.Context, match Match) iter.Seq2[Relat
 
 // RelationshipsWith is [Client.Relationships] with options.
 func (c *Client) RelationshipsWith(ctx context.Context, match Match, options ...ReadOption) iter.Seq2[Relationship, error] {
-	r := newReadQuery(c, options)
+	r := c.newReadQuery(options)
 	filter := r.tupleFilter(match)
 	return paged(func(token string, _ int) ([]Relationship, string, error) {
 		request := &wire.ReadRelationshipsRequest{
 			TenantId: c.tenant, SnapToken: r.metadata.SnapToken, PageSize: pageSize, ContinuousToken: token,
 			Filter: filter, EntityIdPrefix: r.idPrefix, Relations: r.relations,
 		}
-		page, err := ask[wire.ReadRelationshipsResponse](c.withMark(ctx), c, r.query, "/ringward.v1.Relationships/Read", request)
+		page, err := c.ask[wire.ReadRelationshipsResponse](c.withMark(ctx), r.query, "/ringward.v1.Relationships/Read", request)
 		if err != nil {
 			return nil, "", err
 		}
@@ -62,12 +62,12 @@ func (c *Client) RelationshipsWith(ctx context.Context, match Match, options ...
 
 // Count returns the exact number of relationships that match, without those that start later.
 func (c *Client) Count(ctx context.Context, match Match, options ...ReadOption) (int, error) {
-	r := newReadQuery(c, options)
+	r := c.newReadQuery(options)
 	request := &wire.CountRelationshipsRequest{
 		TenantId: c.tenant, SnapToken: r.metadata.SnapToken,
 		Filter: r.tupleFilter(match), EntityIdPrefix: r.idPrefix, Relations: r.relations,
 	}
-	response, err := ask[wire.CountRelationshipsResponse](c.withMark(ctx), c, r.query, "/ringward.v1.Relationships/Count", request)
+	response, err := c.ask[wire.CountRelationshipsResponse](c.withMark(ctx), r.query, "/ringward.v1.Relationships/Count", request)
 	switch {
 	case err != nil:
 		return 0, err
@@ -85,14 +85,14 @@ func (c *Client) Attributes(ctx context.Context, match Match) iter.Seq2[Attribut
 // AttributesWith is [Client.Attributes] with the options [SnapToken] and [MaxStaleness]. Only with a snap token do all
 // pages show one state.
 func (c *Client) AttributesWith(ctx context.Context, match Match, options ...QueryOption) iter.Seq2[Attribute, error] {
-	r := newReadQuery(c, options)
+	r := c.newReadQuery(options)
 	filter := match.attributeFilter(&r.encoder)
 	return paged(func(token string, _ int) ([]Attribute, string, error) {
 		request := &wire.AttributeReadRequest{
 			TenantId: c.tenant, Filter: filter, PageSize: pageSize, ContinuousToken: token,
 			Metadata: &wire.AttributeReadRequestMetadata{SnapToken: r.metadata.SnapToken},
 		}
-		page, err := ask[wire.AttributeReadResponse](c.withMark(ctx), c, r.query, "/base.v1.Data/ReadAttributes", request)
+		page, err := c.ask[wire.AttributeReadResponse](c.withMark(ctx), r.query, "/base.v1.Data/ReadAttributes", request)
 		if err != nil {
 			return nil, "", err
 		}
@@ -106,7 +106,7 @@ func (c *Client) AttributesWith(ctx context.Context, match Match, options ...Que
 func (c *Client) CurrentToken(ctx context.Context) (string, error) {
 	nothing := &wire.TupleFilter{Entity: &wire.EntityFilter{Type: "_", Ids: []string{"_"}}}
 	request := &wire.ReadRelationshipsRequest{TenantId: c.tenant, Filter: nothing, PageSize: 1}
-	page, err := read[wire.ReadRelationshipsResponse](ctx, c, "/ringward.v1.Relationships/Read", request)
+	page, err := c.read[wire.ReadRelationshipsResponse](ctx, "/ringward.v1.Relationships/Read", request)
 	if err != nil {
 		return "", err
 	}
@@ -123,8 +123,8 @@ type readQuery struct {
 	relations []string
 }
 
-func newReadQuery[O ReadOption](c *Client, options []O) *readQuery {
-	r := &readQuery{query: newQuery[QueryOption](c, nil)}
+func (c *Client) newReadQuery[O ReadOption](options []O) *readQuery {
+	r := &readQuery{query: c.newQuery[QueryOption](nil)}
 	for _, option := range options {
 		option.modifyRead(r)
 	}

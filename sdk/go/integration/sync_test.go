@@ -41,8 +41,8 @@ func isStored(db *sql.DB, id string) bool {
 
 func wantCommitted(t *testing.T, err error, state ringward.SyncState) *ringward.CommittedNotSynced {
 	t.Helper()
-	var failure *ringward.CommittedNotSynced
-	if !errors.As(err, &failure) || !errors.Is(err, ringward.ErrCommittedNotSynced) || failure.State != state {
+	failure, ok := errors.AsType[*ringward.CommittedNotSynced](err)
+	if !ok || !errors.Is(err, ringward.ErrCommittedNotSynced) || failure.State != state {
 		t.Fatalf("got %v, want the state %s", err, state)
 	}
 	want(t, strings.HasPrefix(err.Error(), "the transaction has committed, but "), true)

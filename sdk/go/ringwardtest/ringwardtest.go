@@ -147,8 +147,7 @@ func refuseContradictions(rows []ringward.Fact) error {
 
 func deleteTenant(client *ringward.Client, id string) error {
 	err := client.DeleteTenant(context.Background(), id) // the test's context ends before its clean-up
-	var failure *ringward.CallFailed
-	if errors.As(err, &failure) && failure.Code == codes.NotFound {
+	if failure, ok := errors.AsType[*ringward.CallFailed](err); ok && failure.Code == codes.NotFound {
 		return nil // a tenant exists only once it has a schema
 	}
 	return err

@@ -184,8 +184,7 @@ var errorKinds = map[string]error{
 
 func plainError(err error) object {
 	plain := object{"kind": "Other", "text": err.Error()}
-	var failure *ringward.CallFailed
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*ringward.CallFailed](err); ok {
 		plain["kind"], plain["code"], plain["reason"] = "CallFailed", int(failure.Code), failure.Reason
 		plain["outside_schema"] = ringward.IsOutsideSchema(err)
 	}
