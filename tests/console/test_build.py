@@ -13,7 +13,7 @@ STATIC = Path("src/ringward/api/rest/console/static")
 @pytest.mark.extended
 @pytest.mark.timeout(900)
 def test_the_source_is_clean_and_the_built_files_are_current(tmp_path):
-    npm = shutil.which("npm") or pytest.fail("npm is not on the PATH; install Node.js 20 or newer")
+    npm = shutil.which("npm") or pytest.fail("npm is not on the PATH; install Node.js 26 or newer")
     shutil.copytree(ROOT / "console", tmp_path / "console", ignore=shutil.ignore_patterns("node_modules"))
     shutil.copytree(ROOT / STATIC, tmp_path / STATIC)
     shutil.copytree(ROOT / "examples", tmp_path / "examples")
