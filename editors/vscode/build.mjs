@@ -10,7 +10,7 @@ const { metafile } = await build({
   minify: true,
   metafile: true,
   platform: "node",
-  target: "node18",
+  target: "node20", // that of the oldest VS Code in package.json
   external: ["vscode"],
 });
 

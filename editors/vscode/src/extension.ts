@@ -6,7 +6,7 @@ import { LanguageClient } from "vscode-languageclient/node";
 let client: LanguageClient | undefined;
 
 export function activate(context: ExtensionContext): void {
-  const outputChannel = window.createOutputChannel("Ringward");
+  const outputChannel = window.createOutputChannel("Ringward", { log: true });
   const start = async () => {
     await deactivate();
     const command = workspace.getConfiguration("ringward").get<string>("command") || "ringward";
