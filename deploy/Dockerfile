@@ -2,13 +2,15 @@
 # The image of Ringward. From the root of the repository: docker build -f deploy/Dockerfile -t ringward .
 # What it is, and how it is run: deploy/README.md. Its steps are in deploy/image/build.
 
-FROM debian:trixie-slim AS base
+FROM rust:1.100-slim-trixie AS toolchain
+
+FROM python:3.14-slim-trixie AS base
 # Debian's newest, with its fixes: hence no versions of packages.
 # hadolint ignore=DL3008
 RUN apt-get update \
   && apt-get upgrade -y \
   && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
-    ca-certificates python3 serf tini tzdata tzdata-legacy \
+    ca-certificates serf tini tzdata tzdata-legacy \
   && rm -rf /var/lib/apt/lists/* \
   && groupadd --gid 10001 ringward \
   && useradd --uid 10001 --gid 10001 --home-dir /data --no-create-home --shell /usr/sbin/nologin ringward \
@@ -16,13 +18,20 @@ RUN apt-get update \
   && install --directory /config /etc/ringward/config \
   && for extension in .yaml .yml .json .toml .properties .props .prop .hcl .tfvars .dotenv .env .ini ""; do \
     ln -s "/config/config$extension" /etc/ringward/config/ || exit; done
+# The base has no bytecode, and nobody may write it later, so each start would compile the standard library.
+RUN python3 -m compileall -f -q -j 0 --invalidation-mode checked-hash -x '/(site-packages|tests?)/' /usr/local/lib/python3.14
 
 FROM base AS build
 # hadolint ignore=DL3008
 RUN apt-get update \
-  && apt-get install -y --no-install-recommends cargo gcc libc6-dev python3-venv rustc \
+  && apt-get install -y --no-install-recommends gcc libc6-dev \
   && rm -rf /var/lib/apt/lists/*
-ENV PIP_NO_CACHE_DIR=1
+COPY --from=toolchain /usr/local/rustup /usr/local/rustup
+COPY --from=toolchain /usr/local/cargo /usr/local/cargo
+ENV RUSTUP_HOME=/usr/local/rustup \
+    CARGO_HOME=/usr/local/cargo \
+    PATH=/usr/local/cargo/bin:$PATH \
+    PIP_NO_CACHE_DIR=1
 WORKDIR /src
 COPY deploy/image deploy/image
 RUN deploy/image/build tools
@@ -42,6 +51,7 @@ COPY storage storage
 RUN deploy/image/build program && deploy/image/build zones && deploy/image/build bill
 
 FROM base
+RUN rm -r /usr/local/bin/pip* /usr/local/lib/python3.14/site-packages/pip* /usr/local/lib/python3.14/ensurepip
 ARG VERSION=unknown
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Ringward" \

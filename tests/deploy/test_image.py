@@ -33,7 +33,7 @@ def engine():
 
 
 @pytest.mark.extended
-@pytest.mark.timeout(2400)  # installs Debian twice over, and compiles the native transport
+@pytest.mark.timeout(2400)  # installs Debian and Python, and compiles the native transport
 def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     engine.podman("load", "--input", image_archive())
     # The health check passes only if it and the node agree on this port.
@@ -46,6 +46,7 @@ def test_the_image_serves_confined_and_keeps_its_data_over_a_restart(engine):
     start(engine)
     assert engine.in_node("ringward", "version") == f"v{installed_version()}"
     ensure_confined(engine)
+    ensure_nothing_installs_or_compiles(engine)
     ensure_the_sbom_lists_what_runs(engine)
     ensure_every_packaged_file_is_installed(engine)
     ensure_a_start_compiles_no_module(engine)
@@ -103,6 +104,12 @@ def ensure_confined(engine):
     assert [mounts[place][:2] for place in ("/", "/data", "/tmp")] == ["ro", "rw", "rw"]
     code = "from ringward.text.memory_limit import usable_memory_bytes as limit; print(limit())"
     assert int(engine.in_node("python", "-c", code)) == MEMORY_LIMIT  # from which the node derives its budgets
+
+
+def ensure_nothing_installs_or_compiles(engine):
+    names = "pip|pip3|ensurepip|cc|gcc|cargo|rustc|rustup"
+    search = ("find", "/opt", "/usr/bin", "/usr/local", "-regextype", "egrep", "-regex", f".*/({names})")
+    assert engine.in_node(*search) == ""
 
 
 def ensure_a_start_compiles_no_module(engine):

@@ -54,7 +54,7 @@ def released_programs(released, tmp_path_factory):
 def test_a_release_has_a_wheel_and_an_sdist_of_server_and_client(released):
     version = installed_version()
     wheel, *others = sorted(path.name for path in released.iterdir())
-    assert re.fullmatch(rf"ringward-{version}-cp311-abi3-(manylinux|macosx)[\w.]+\.whl", wheel)
+    assert re.fullmatch(rf"ringward-{version}-cp314-abi3-(manylinux|macosx)[\w.]+\.whl", wheel)
     assert others == [
         f"ringward-{version}.tar.gz",
         f"ringward_client-{version}-py3-none-any.whl",

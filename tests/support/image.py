@@ -1,4 +1,4 @@
-"""Builds our image with buildah. debootstrap makes its base, so no image registry is needed."""
+"""Builds our image with buildah. Its two bases are stand-ins made here, so no image registry is needed."""
 
 import fcntl
 import hashlib
@@ -10,11 +10,11 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.support.debian import bootstrap_debian
+from tests.support.debian import PYTHON_IMAGE, RUST_IMAGE, add_python, add_rust, bootstrap_debian
 from tests.support.programs import ROOT
 from tests.support.root import as_root, command_of_root
 
-BASE, IMAGE, NODE = "localhost/base", "localhost/ringward", "node"
+IMAGE, NODE = "localhost/ringward", "node"
 
 
 class Engine:
@@ -81,10 +81,14 @@ def _digest_of_sources():
 
 
 def _build(engine):
-    base = engine.folder / "base"
-    bootstrap_debian(base)
-    as_root("tar", "-C", base, "-cf", f"{base}.tar", ".")
-    engine.podman("import", f"{base}.tar", BASE)
+    python, rust = engine.folder / "python", engine.folder / "rust"
+    bootstrap_debian(python, "ca-certificates", "netbase", "tzdata")
+    add_python(python)
+    add_rust(rust / "usr/local/rustup", rust / "usr/local/cargo")  # the Dockerfile takes nothing else from it
+    path = "ENV PATH=/usr/local/bin:/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"
+    for root, name in ((python, PYTHON_IMAGE), (rust, RUST_IMAGE)):
+        as_root("tar", "-C", root, "-cf", f"{root}.tar", ".")
+        engine.podman("import", "--change", path, f"{root}.tar", name)
     # Only Docker's format has a health check.
-    options = ("--isolation", "chroot", "--format", "docker", "--pull-never", "--from", BASE)
+    options = ("--isolation", "chroot", "--format", "docker", "--pull-never")
     engine.run("buildah", "build", *options, "--file", ROOT / "deploy/Dockerfile", "--tag", IMAGE, ROOT)
