@@ -27,10 +27,10 @@ pytestmark = pytest.mark.slow
 RUNTIMES = {
     "bun": ("@oven/bun-linux-x64", "1.5.0", "bin/bun --no-install main.js"),
     "deno": ("@deno/linux-x64-glibc", "2.9.10", "deno run --allow-net=127.0.0.1 main.js"),
-    "workerd": ("@cloudflare/workerd-linux-64", "1.20261211.1", "bin/workerd test 2025-01-01.capnp"),
+    "workerd": ("@cloudflare/workerd-linux-64", "1.20270101.1", "bin/workerd test 2025-01-01.capnp"),
     "workerd without cache option": (
         "@cloudflare/workerd-linux-64",
-        "1.20261211.1",
+        "1.20270101.1",
         "bin/workerd test 2024-09-01.capnp",
     ),
 }
@@ -47,7 +47,7 @@ import {{ Client }} from "ringward-client";
 {setting}
 const authz = new Client({{ address: "{address}", tenant: "next", timeoutMs: 60000 }});
 export default async function Page({{ params }}) {{
-  return (await authz.check(`link:${{params.id ?? "a"}}`, "guest", "room:lab")) ? "[shown]" : "[denied]";
+  return (await authz.check(`link:${{(await params).id ?? "a"}}`, "guest", "room:lab")) ? "[shown]" : "[denied]";
 }}
 """
 
@@ -156,8 +156,9 @@ def test_both_kinds_of_module_beside_drizzle_0_44(packed, tmp_path, kind, compil
 
 
 @pytest.mark.extended
-def test_next_14_shows_no_page_after_a_revocation(packed, node, tmp_path):
-    install(tmp_path, packed, "next@14.2.35", "react@18.3.1", "react-dom@18.3.1")
+@pytest.mark.parametrize(("version", "react"), [("14.2.35", "18.3.1"), ("16.5.3", "19.3.1")])  # 14 caches by default
+def test_next_shows_no_page_after_a_revocation(packed, node, tmp_path, version, react):
+    install(tmp_path, packed, f"next@{version}", f"react@{react}", f"react-dom@{react}")
     pages = {"share/[id]": "", "forced/[id]": 'export const fetchCache = "force-cache";', "static": ""}
     for route, setting in pages.items():
         (tmp_path / "app" / route).mkdir(parents=True)
