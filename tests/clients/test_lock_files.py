@@ -5,14 +5,11 @@ from __future__ import annotations
 import json
 import re
 
-import pytest
-
 from tests.support.client_environments import CLIENTS
 
 
-@pytest.mark.parametrize("client", ["python", "node"])
-def test_every_python_package_is_pinned_with_hashes(client: str) -> None:
-    text = (CLIENTS / client / "requirements.txt").read_text(encoding="utf-8")
+def test_every_python_package_is_pinned_with_hashes() -> None:
+    text = (CLIENTS / "python" / "requirements.txt").read_text(encoding="utf-8")
     packages = re.findall(r"^[a-z][^\n]*\\\n(?:    --hash=sha256:[0-9a-f]{64}(?: \\)?\n)+", text, re.MULTILINE)
 
     assert len(packages) == len(re.findall(r"^\w", text, re.MULTILINE)) > 0

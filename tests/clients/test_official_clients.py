@@ -42,7 +42,7 @@ def guarded_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reached]:
     """A node that encrypts and asks for a key."""
     home = tmp_path_factory.mktemp("guarded")
     authority = trustme.CA()
-    certificate = authority.issue_cert("127.0.0.1")
+    certificate = authority.issue_cert("127.0.0.1", "localhost")
     authority.cert_pem.write_to_path(home / "ca.pem")
     certificate.private_key_pem.write_to_path(home / "key.pem")
     certificate.cert_chain_pems[0].write_to_path(home / "cert.pem")
@@ -82,9 +82,8 @@ def test_python_client_scenarios_pass(script: str, reached: Reached) -> None:
 @pytest.mark.timeout(900)  # downloads and builds
 def test_node_client_scenarios_pass(script: str, reached: Reached) -> None:
     path = CLIENTS / "node" / script
-    node, modules = node_client()
     options = ["--test", "--test-reporter=tap", "--test-force-exit"]
-    result = _run(str(node), *options, str(path), node=reached, NODE_PATH=str(modules))
+    result = _run("node", *options, str(path), node=reached, NODE_PATH=str(node_client()))
 
     assert result.returncode == 0, result.stdout
     expected = len(re.findall(r"^test\(", path.read_text(encoding="utf-8"), re.MULTILINE))

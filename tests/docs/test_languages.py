@@ -14,7 +14,6 @@ from threading import Thread
 import pytest
 
 from tests.docs.session import Session, toolchain_session
-from tests.support.client_environments import node_client
 from tests.support.page_steps import Command, File, steps_of
 from tests.support.programs import ROOT
 
@@ -33,7 +32,8 @@ VARIABLES = {"npm_config_ignore_scripts": "true"} | {
 
 AFTER: dict[str, list[Command | File]] = {
     "gRPC with buf": [
-        Command("npm install typescript@5.9.3 @types/node@24.10.1; npx tsc --strict --noEmit -m nodenext *.mts")
+        Command("npm install typescript@7.1.2 @types/node@26.6.13"),
+        Command("npx tsc --strict --noEmit -m nodenext --types node *.mts"),
     ],
     "REST": [
         File("Editors.java", Path(__file__).with_name("Editors.java").read_text("utf-8")),
@@ -48,7 +48,7 @@ def session(tmp_path: Path) -> Iterator[Session]:
     """A shell after the page's first section."""
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
     with toolchain_session(tmp_path, VARIABLES) as started:
-        for step in [Command(f'PATH="{node_client()[0].parent}:$PATH"'), *START]:
+        for step in START:
             started.do(step)
         yield started
 

@@ -1,14 +1,12 @@
 """The official clients' own environments below .venv/clients, made from their lock files on first use.
 
 Each lies in a folder named by the hash of what it is made of, so that a changed lock file makes a new one and an
-unchanged one is never made twice, however many test processes ask at once. Node.js comes as a Python wheel: no
-machine needs to have it, and every machine tests with the same one.
+unchanged one is never made twice, however many test processes ask at once.
 """
 
 from __future__ import annotations
 
 import fcntl
-import os
 import shutil
 import subprocess
 import sys
@@ -24,6 +22,7 @@ CACHE = CLIENTS.parents[1] / ".venv" / "clients"
 
 _INSTALL_TIMEOUT_S = 900
 _COMPLETE = ".complete"
+_NODE_SOURCES = "package.json", "package-lock.json", ".npmrc"
 
 
 def python_client() -> Path:
@@ -31,10 +30,9 @@ def python_client() -> Path:
     return _made("python", ["requirements.txt"], _make_python) / "bin" / "python"
 
 
-def node_client() -> tuple[Path, Path]:
-    """Node.js and the folder of modules with the Node client."""
-    folder = _made("node", ["requirements.txt", "package.json", "package-lock.json", ".npmrc"], _make_node)
-    return folder / "bin" / "node", folder / "node_modules"
+def node_client() -> Path:
+    """The folder of modules with the Node client."""
+    return _made("node", _NODE_SOURCES, _make_node) / "node_modules"
 
 
 def _made(name: str, sources: Sequence[str], make: Callable[[Path, Path], None]) -> Path:
@@ -59,16 +57,14 @@ def _make_python(source: Path, folder: Path) -> None:
 
 
 def _make_node(source: Path, folder: Path) -> None:
-    _make_python(source, folder)
-    for file in ("package.json", "package-lock.json", ".npmrc"):
+    folder.mkdir()
+    for file in _NODE_SOURCES:
         shutil.copy(source / file, folder)
-    npm = [str(folder / "bin" / "npm"), "ci", "--ignore-scripts", "--no-audit", "--no-fund"]
-    _run(*npm, cwd=folder, path=folder / "bin")
+    _run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=folder)
 
 
-def _run(*command: str, cwd: Path | None = None, path: Path | None = None) -> None:
-    environment = {**os.environ, "PATH": f"{path}{os.pathsep}{os.environ['PATH']}"} if path else None
-    subprocess.run(command, check=True, cwd=cwd, env=environment, timeout=_INSTALL_TIMEOUT_S)
+def _run(*command: str, cwd: Path | None = None) -> None:
+    subprocess.run(command, check=True, cwd=cwd, timeout=_INSTALL_TIMEOUT_S)
 
 
 @contextmanager

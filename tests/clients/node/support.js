@@ -33,7 +33,9 @@ rule at_least(level integer) {
 function newClient(token = process.env.TOKEN, { trusts = true } = {}) {
   const isEncrypted = process.env.CA_FILE !== "";
   const cert = isEncrypted && trusts ? fs.readFileSync(process.env.CA_FILE) : undefined;
-  const configuration = { endpoint: process.env.GRPC_ADDRESS, cert, insecure: !isEncrypted };
+  // grpc-js sends the host as the TLS server name, and Node.js refuses an IP address there.
+  const endpoint = process.env.GRPC_ADDRESS.replace("127.0.0.1", "localhost");
+  const configuration = { endpoint, cert, insecure: !isEncrypted };
   return token
     ? permify.grpc.newClient(configuration, permify.grpc.newAccessTokenInterceptor(token))
     : permify.grpc.newClient(configuration);
