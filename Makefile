@@ -186,7 +186,7 @@ LOCK = $(UV) pip compile --quiet --generate-hashes --no-strip-extras --no-emit-i
 lock: ## pin what pyproject.toml and the requirements.in files name; needs uv
 	$(LOCK) pyproject.toml -o requirements.txt
 	$(LOCK) pyproject.toml --extra dev -o requirements-dev.txt
-	for folder in deploy/image docs/site tests/clients/node tests/clients/python; do \
+	for folder in deploy/image docs/site tests/clients/python; do \
 		$(LOCK) $$folder/requirements.in -o $$folder/requirements.txt; done
 
 lock-programs: $(LIBRARIES)
