@@ -33,6 +33,7 @@ def test_the_help_groups_the_commands_by_task() -> None:
         "export",
         "compare",
         "reconcile",
+        "sync",
         "shadow",
     ]
 

@@ -12,7 +12,6 @@ import aiohttp
 import pytest
 import trustme
 
-from tests.observability.promql import selectors
 from tests.support.alert_rules import groups_for
 from tests.support.catalogue import exported
 from tests.support.certificates import Files, chain_of
@@ -22,6 +21,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.postgres import PostgresServer, postgres_server
 from tests.support.processes import free_port
 from tests.support.programs import finished, node, started
+from tests.support.promql import selectors
 
 pytestmark = pytest.mark.extended
 

@@ -10,8 +10,8 @@ from prometheus_client import generate_latest
 
 from ringward.node.overview.kinds import FINDING_KINDS
 from ringward.tools.sync.monitoring import WorkerState
-from tests.observability.promql import matched_values
 from tests.support.catalogue import DOCUMENT, documented, documented_values, exported
+from tests.support.promql import matched_values
 
 _OF_PROCESSES = re.compile(r"`((?:process|python)_\w+)`")
 

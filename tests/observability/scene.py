@@ -12,7 +12,6 @@ from typing import Any
 
 from helm.dashboards.drawing import expression_of
 from helm.dashboards.generate import DASHBOARDS
-from tests.observability.promql import OF_TARGETS
 from tests.observability.queries import without_variables
 from tests.observability.watched_cluster import unusual_calls, watched_cluster
 from tests.support.cluster_load import load_on
@@ -20,6 +19,7 @@ from tests.support.eventually import eventually
 from tests.support.fleet import addresses
 from tests.support.patience import PATIENCE_S
 from tests.support.prometheus import JOB, PrometheusServer, prometheus_server
+from tests.support.promql import OF_TARGETS
 
 type Series = list[tuple[dict[str, str], float]]
 

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from tests.observability.documented import documented_metrics, sync_metrics, unknown_values
-from tests.observability.promql import OF_TARGETS, named_labels, selectors, unknown
 from tests.observability.stories import STORIES
 from tests.observability.stories.story import as_promtool_has_it
 from tests.support.alert_rules import ALERTS, FILE, GROUP_OF, RECORDED, RULES, groups_for, written
 from tests.support.prometheus import promtool
+from tests.support.promql import OF_TARGETS, named_labels, selectors, unknown
 
 RUNBOOK = Path(__file__).parents[2] / "docs" / "reference" / "alerts.md"
 

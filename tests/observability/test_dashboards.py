@@ -16,9 +16,9 @@ from helm.dashboards.generate import DASHBOARDS
 from helm.dashboards.panels import Dashboard, Panel, PanelQuery, PanelStyle
 from tests.observability.documented import documented_metrics, unknown_values
 from tests.observability.files import file_of, panels_of, queries_of
-from tests.observability.promql import unknown
 from tests.support.alert_rules import RECORDED
 from tests.support.prometheus import check_expressions
+from tests.support.promql import unknown
 
 each_dashboard = pytest.mark.parametrize("dashboard", DASHBOARDS, ids=lambda dashboard: dashboard.name)
 

@@ -1,8 +1,8 @@
 """The verdict and the alerts agree: each alert has a finding or a reason to have none, and each finding a rule."""
 
 from ringward.node.overview.kinds import FINDING_KINDS
-from tests.observability.promql import reads
 from tests.support.alert_rules import ALERTS
+from tests.support.promql import reads
 
 _CALLS = ("checks", "writes", "other_calls")
 

@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from tests.observability.promql import Selector, matched_values, named_labels, reads, selectors, unknown
+from tests.support.promql import Selector, matched_values, named_labels, reads, selectors, unknown
 
 METRICS = {"calls_total": frozenset({"rpc", "code"}), "up": frozenset[str]()}
 

@@ -11,9 +11,9 @@ from ringward.api.rest.authzen.routes import PATHS
 from ringward.proto.served import SERVICE_FILES
 from ringward.telemetry.call_outcomes import OPEN_ENDED_RPCS, kind_of
 from tests.observability.files import queries_of
-from tests.observability.promql import reads
 from tests.observability.queries import VARIABLES
 from tests.support.alert_rules import ALERTS, RULES
+from tests.support.promql import reads
 
 METHODS = [
     f"{service.full_name}/{method.name}"

@@ -10,11 +10,11 @@ import pytest
 from helm.dashboards.generate import DASHBOARDS
 from tests.observability.documented import sync_metrics
 from tests.observability.files import queries_of
-from tests.observability.promql import selectors, unknown
 from tests.observability.queries import without_variables
 from tests.observability.scene import Scene, Series, play
 from tests.support.alert_rules import GROUPS, RECORDED, RULES, written
 from tests.support.prometheus import promtool
+from tests.support.promql import selectors, unknown
 
 # What shows nothing but when something is amiss, as its description says.
 EMPTY_WHEN_WELL = {

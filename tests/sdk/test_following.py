@@ -17,8 +17,8 @@ from ringward.tools.client.connection import CallFailed, NodeAccess, connected
 from ringward.tools.client.data_text import DataPattern
 from ringward.tools.client.pages import read_items
 from ringward_client import Client
-from tests.sdk.failovers import deployment
 from tests.sdk.languages.proxies import Faults, grpc_proxy
+from tests.support.failovers import deployment
 from tests.support.needs import require_program
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import OwnProcess, free_port

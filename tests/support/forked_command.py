@@ -74,12 +74,11 @@ class _CommandServer(socketserver.ThreadingUnixStreamServer):
             os.close(stream)
         with suppress(ConnectionError):
             connection.send(str(process.pid).encode())
-        ended = os.pidfd_open(process.pid)
         events = select.poll()
-        for each in (ended, connection, self._closing):
+        for each in (connection, self._closing):
             events.register(each, select.POLLIN)
-        events.poll()
-        os.close(ended)
+        while process.poll() is None and not events.poll(2):  # conda-forge's Python has no os.pidfd_open
+            pass
         process.kill()  # unless it has ended
         with suppress(ConnectionError):
             connection.send(str(process.wait()).encode())

@@ -65,7 +65,7 @@ class SigningKey:
         members: dict[str, Any] = {"kid": self.id, **header}
         text = claims if isinstance(claims, bytes) else json.dumps(claims).encode()
         members = {name: value for name, value in members.items() if value is not None}
-        return jwt.PyJWS().encode(text, self.pair, self.method, members)
+        return jwt.PyJWS().encode(text, jwt.Key.load(self.pair, self.method), self.method, members)
 
     def sign_with_the_public_half(self, claims: Any) -> str:
         """The classic confusion: an HS256 token whose shared secret is the public key, which anybody has."""

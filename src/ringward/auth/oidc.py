@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 import structlog
-from jwt import PyJWS, PyJWTError
+from jwt import Key, PyJWS, PyJWTError
 
 from ringward.auth.authenticator import bearer_token, digest_of
 from ringward.auth.claims import ClaimRules, claims_of
@@ -153,7 +153,7 @@ def verified_payload(token: str, keys: IssuerKeys, key_id: str, method: str) -> 
     if key is None:
         raise _invalid("the key of the token is not for the signature method of the token")
     try:
-        return bytes(_JWS.decode(token, key, algorithms=[method]))
+        return bytes(_JWS.decode(token, Key.load(key, method), algorithms=[method]))
     except PyJWTError as error:
         raise _invalid("the signature of the token is not the issuer's") from error
 

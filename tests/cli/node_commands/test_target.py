@@ -16,12 +16,12 @@ ALL_THREE = {"ADDRESS": STAGING, "TENANT": "test", "CONTEXT": "staging"}
 CHANGING = [
     "schema write f", "data apply", "data delete doc", "data write x", "data watch --to other", "import f",
     "reconcile db --repair", "erase user:zoe", "tenant create x", "tenant delete x", "bench load", "undo",
-    "lease set 0", "cluster drain m",
+    "lease set 0", "cluster drain m", "sync run db", "sync reconcile db --repair",
 ]  # fmt: skip
 READING = [
     "schema diff f", "schema list", "schema read", "schema write f --dry-run", "data count doc", "data read doc",
     "data token", "data watch", "data delete doc --dry-run", "check x", "lookup x", "filter x --column c", "explain x",
-    "replay f", "import f --dry-run", "export f", "compare f", "reconcile db",
+    "replay f", "import f --dry-run", "export f", "compare f", "reconcile db", "sync reconcile db",
     "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run", "lease show",
     "bench checks f", "shadow --host localhost --primary localhost:3",
     "cluster members", "cluster zones", "cluster status", "cluster owner t a:1 b c:1",
@@ -31,6 +31,7 @@ CALLING_NO_GIVEN_NODE = [
     "key list", "key revoke", "key rotate", "context delete", "context list", "context set", "context use",
     "migrate down", "migrate reset", "migrate status", "migrate up", "migrate wait", "repair datastore",
     "local-cluster", "bench application", "bench compare", "bench run", "config", "version", "completion",
+    "sync install", "sync status", "sync uninstall",
 ]  # fmt: skip
 
 

@@ -6,11 +6,11 @@ from contextlib import ExitStack
 import pytest
 
 from ringward_client import Client
-from tests.sdk.failovers import deployment
 from tests.sdk.languages.driven import COMMANDS, ask, driver_of
 from tests.sdk.silent_relay import SilentRelay
 from tests.support.dns_server import dns_server
 from tests.support.eventually import eventually, wait_until
+from tests.support.failovers import deployment
 from tests.support.loopback import serving
 from tests.support.patience import PATIENCE_S
 from tests.support.processes import free_port

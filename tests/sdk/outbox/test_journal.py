@@ -4,9 +4,9 @@ import pytest
 
 from ringward_client import Client
 from tests.sdk.drive import SCHEMA, stored
-from tests.sdk.failovers import deployment
 from tests.sdk.outboxes import ANN, BEN, TWO_FOLDERS, engine, ringward_schema, run, stack, start
 from tests.support.extended import if_extended
+from tests.support.failovers import deployment
 from tests.support.patience import PATIENCE_S
 
 __all__ = ("deployment", "engine", "ringward_schema", "stack", "start")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import threading
 from typing import Any
 from unittest.mock import Mock
 
@@ -87,7 +88,12 @@ async def test_a_flood_of_refusals_is_bounded_and_hides_no_other_call() -> None:
     report = WriteReport()
     printed: list[str] = []
     validator = WriteValidator(report, printed.append)
-    await asyncio.gather(*(validator.validate(*observed("create", {"id": f"a {n}"})) for n in range(300)))
+    has_arrived = threading.Event()
+    validator._thread.submit(has_arrived.wait)  # else a write may be done before the next one arrives
+    flood = asyncio.gather(*(validator.validate(*observed("create", {"id": f"a {n}"})) for n in range(300)))
+    await asyncio.sleep(0)
+    has_arrived.set()
+    await flood
     await validator.validate(*observed("t1/relationships/delete", {}))
     validator.close()
     assert (report.refused.total(), report.not_validated, len(printed)) == (251, 50, 22)

@@ -9,8 +9,8 @@ import pytest
 import requests
 
 from ringward_client import Client
-from tests.sdk.failovers import deployment
 from tests.support.catalogue import DOCUMENT
+from tests.support.failovers import deployment
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.processes import free_port

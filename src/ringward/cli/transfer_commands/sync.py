@@ -35,6 +35,8 @@ from ringward.tools.sync.worker import AUDIT_INTERVAL_S, WORKER_REPAIR, SyncWork
 DIFFERENT = 1
 
 _SILENT_WORKER_S = 6 * AUDIT_INTERVAL_S
+_CODES = "Exit code: 0 all is in step, 1 something differs, was refused or is wrong, 2 the command failed."
+_DONE_CODES = "Exit code: 0 done, 2 the command failed."
 _EPILOG = f"""\b
 Examples:
   ringward sync install postgres://app@db/app --tables sync.yaml   # after each migration
@@ -43,7 +45,7 @@ Examples:
 
 The database may also be in ${SYNC_DATABASE_VARIABLE}, and its password in $PGPASSWORD or ~/.pgpass.
 
-Exit code: 0 all is in step, 1 something differs, was refused or is wrong, 2 the command failed."""
+{_CODES}"""
 
 
 def _database_argument[F: Callable[..., Any]](command: F) -> F:
@@ -62,7 +64,7 @@ def sync() -> None:
     """Keep Ringward equal to the tables of an application's PostgreSQL database, in any language."""
 
 
-@sync.command(short_help="Create or renew the triggers.")
+@sync.command(epilog=_DONE_CODES, short_help="Create or renew the triggers.")
 @_database_argument
 @click.option("--tables", type=DOCUMENT_PATH, required=True, metavar="FILE", help="What the rows of the tables mean.")
 @click.option("--abandon", is_flag=True, help="Accept a file that no longer covers a relation or attribute.")
@@ -78,7 +80,7 @@ def install(places: Sequence[str], tables: str, abandon: bool) -> None:
     say_line(f"recording the changes of {', '.join(sorted({each.key.table for each in mapping.watches}))}")
 
 
-@sync.command(cls=ClientCommand, changes=True, short_help="Load the tables, and deliver their changes.")
+@sync.command(cls=ClientCommand, changes=True, epilog=_CODES, short_help="Load the tables, and deliver their changes.")
 @_database_argument
 @_checked_tables
 @click.option("--once", is_flag=True, help="End when everything is compared and delivered.")
@@ -119,7 +121,7 @@ def run(node: NodeClient, places: Sequence[str], tables: str | None, once: bool,
             _wait_for_signal()
 
 
-@sync.command(short_help="Show the lag, refused rows and problems.")
+@sync.command(epilog=_CODES, short_help="Show the lag, refused rows and problems.")
 @_database_argument
 @_checked_tables
 @click.option(
@@ -147,7 +149,9 @@ def status(places: Sequence[str], tables: str | None, max_lag: float, as_json: b
     _conclude(found, [*dict.fromkeys([*problems, *found.failed_repairs])], max_lag_s=max_lag, as_json=as_json)
 
 
-@sync.command(cls=ClientCommand, changes="repair", short_help="Compare now, and repair beyond the limits.")
+@sync.command(
+    cls=ClientCommand, changes="repair", epilog=_CODES, short_help="Compare now, and repair beyond the limits."
+)
 @_database_argument
 @_checked_tables
 @click.option("--repair", is_flag=True, help="Make Ringward equal to the tables.")
@@ -185,7 +189,7 @@ def reconcile(node: NodeClient, places: Sequence[str], tables: str | None, repai
         raise click.exceptions.Exit(DIFFERENT)
 
 
-@sync.command(short_help="Remove the triggers and the schema.")
+@sync.command(epilog=_DONE_CODES, short_help="Remove the triggers and the schema.")
 @_database_argument
 @click.option("--tables", type=DOCUMENT_PATH, hidden=True, expose_value=False)
 @click.option("--drop-undelivered", is_flag=True, help="Go on even if changes are undelivered.")
