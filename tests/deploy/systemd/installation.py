@@ -12,6 +12,7 @@ from pathlib import Path
 import trustme
 
 from tests.deploy.systemd.machines import DATABASE_ADDRESS, inside, running_machines
+from tests.support.debian import fetch_python
 from tests.support.installing import committed_copy, install, run
 from tests.support.postgres import PostgresServer, give_to_plain_user
 from tests.support.programs import ROOT
@@ -68,13 +69,16 @@ def empty_machines():
 
 
 def _install_ringward(folder):
-    environment = folder / "opt/ringward"
-    run("/usr/bin/python3", "-m", "venv", str(environment))
+    environment, python = folder / "opt/ringward", Path("/opt/python3.14/bin/python3.14")
+    fetch_python(folder / "opt/python3.14", prefix=python.parents[1])
+    run(folder / python.relative_to("/"), "-m", "venv", str(environment))
     source = committed_copy(folder / "source")
     install(environment, "--compile-bytecode", str(source))
-    # The machines have that folder at another path.
-    program = environment / "bin/ringward"
-    program.write_text(program.read_text().replace(str(folder), ""))
+    # The machines have those folders at other paths.
+    for file in (environment / "bin/ringward", environment / "pyvenv.cfg"):
+        file.write_text(file.read_text().replace(str(folder), ""))
+    (environment / "bin" / python.name).unlink()
+    (environment / "bin" / python.name).symlink_to(python)
 
 
 @contextmanager
