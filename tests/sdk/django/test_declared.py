@@ -155,7 +155,7 @@ def test_a_manager_that_hides_rows_needs_the_option(app, declare, reconciled, pa
     (error,) = check_declarations()
     assert error.is_serious()
     assert f"Related({path!r}, all_rows=False)" in error.msg
-    assert [each.is_serious() for each in check_declarations(databases=["default"])] == [False]  # as for migrate
+    assert check_declarations(databases=["default"]) == [error]  # as `check` calls it since Django 6.1
     reconciled()
     user = SimpleNamespace(pk=1, is_active=True, ringward_type="person")
     for ask in (

@@ -4,6 +4,7 @@
 
 import io
 import json
+import re
 
 import pytest
 
@@ -145,15 +146,17 @@ def test_missing_triggers_fail_verify_and_the_status_until_migrate_has_them_repa
 
 
 @on_sqlite
-def test_a_database_without_our_triggers_fails_the_check_but_not_migrate(app, monkeypatch):
+def test_a_database_without_our_triggers_fails_the_check_but_not_migrate(app, monkeypatch, capsys):
+    from django.core.management import load_command_class
     from django.db import connections
 
-    def levels(**options):
-        return {(each.id.partition(".")[2], each.is_serious()) for each in app.ringward.check_declarations(**options)}
-
     monkeypatch.setattr(connections["default"], "vendor", "mysql")
-    assert levels() == {("E005", True), ("W002", False)}
-    assert levels(databases=["default"]) == {("E005", False), ("W002", False)}
+    found = app.ringward.check_declarations(databases=["default"])
+    assert {(each.id.partition(".")[2], each.is_serious()) for each in found} == {("E005", True), ("W002", False)}
+    with monkeypatch.context() as patch:
+        patch.setattr("django.core.checks.run_checks", app.ringward.check_declarations)
+        load_command_class("django.core", "migrate").check(databases=["default"])  # raises if there is an error
+    assert re.search(r"WARNINGS:\n.*E005", capsys.readouterr().err)
     assert "ringward reconcile" in app.ringward.check_declarations()[0].msg
     with pytest.raises(InvalidDeclaration, match="needs PostgreSQL or SQLite"):
         app.ringward.verify()

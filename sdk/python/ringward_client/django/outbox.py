@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from traceback import walk_stack
 from typing import Any
 
 from django.apps import apps
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management.commands import migrate
 from django.db import DEFAULT_DB_ALIAS, connections, router
 
 from ..clients import Client, stored_rows
@@ -93,7 +95,7 @@ def verify_schema(other: Client | None = None) -> None:
         ensure_admitted(declarations().values(), stored_rows(other or client()).schema())
 
 
-def check_declarations(*, databases: Iterable[str] | None = None, **_: object) -> list[Any]:
+def check_declarations(**_: object) -> list[Any]:
     """Return the system check messages about the declarations.
 
     A failed call is only a warning, so that an application can start while Ringward is down or has no schema yet.
@@ -102,8 +104,8 @@ def check_declarations(*, databases: Iterable[str] | None = None, **_: object) -
     try:
         if declarations() and not apps.is_installed("ringward_client"):
             raise InvalidDeclaration("declared models need ringward_client in INSTALLED_APPS")
-        found += [_error_unless_migrating(each, "E004", databases) for each in undecided(declarations().values())]
-        found += _unsupported_databases(databases)
+        found += [_error_unless_migrating(each, "E004") for each in undecided(declarations().values())]
+        found += _unsupported_databases()
         verify_schema()
     except InvalidDeclaration as error:
         found.append(checks.Error(str(error), id="ringward_client.E002"))
@@ -131,12 +133,14 @@ def delivery_of(using: str) -> Delivery:
     return Delivery(DjangoDatabase(using), stored_rows(client(using)))
 
 
-def _error_unless_migrating(text: str, code: str, databases: Iterable[str] | None) -> Any:
-    """Return an error of the system checks, or a warning if they run for some databases, as they do for ``migrate``."""
-    return (checks.Warning if databases else checks.Error)(text, id=f"ringward_client.{code}")
+def _error_unless_migrating(text: str, code: str) -> Any:
+    """Return an error of the system checks, or a warning if ``migrate`` runs them."""
+    # Only the stack tells: since Django 6.1, a check gets the same arguments from ``check`` as from ``migrate``.
+    is_migrating = any(isinstance(frame.f_locals.get("self"), migrate.Command) for frame, _ in walk_stack(None))
+    return (checks.Warning if is_migrating else checks.Error)(text, id=f"ringward_client.{code}")
 
 
-def _unsupported_databases(databases: Iterable[str] | None) -> Iterator[Any]:
+def _unsupported_databases() -> Iterator[Any]:
     """Yield a message for each type whose rows are written to a database for which there are no triggers."""
     # "unknown" is the vendor of an alias without settings, which takes no writes.
     unsupported = {each.alias for each in connections.all() if each.vendor not in (*DIALECTS, "unknown")}
@@ -149,7 +153,7 @@ def _unsupported_databases(databases: Iterable[str] | None) -> Iterator[Any]:
             f" database {alias!r} is {connections[alias].display_name}"
         )
         if declaration.sources:
-            yield _error_unless_migrating(f"{text}; {RECONCILE_INSTEAD}", "E005", databases)
+            yield _error_unless_migrating(f"{text}; {RECONCILE_INSTEAD}", "E005")
         else:
             yield checks.Warning(f"{text}; {DELETE_YOURSELF}", id="ringward_client.W002")
 
