@@ -20,6 +20,7 @@ for holder, names in {{
     for name in names.split():
         if hasattr(holder, name):
             delattr(holder, name)
+os.process_cpu_count = os.cpu_count  # as on Windows; that of Linux calls sched_getaffinity
 warnings.filterwarnings("error", category=EncodingWarning, module="ringward")
 {RINGWARD}
 """

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,9 +11,11 @@ NATIVE = Path(__file__).parents[2] / "native"
 
 
 @pytest.mark.extended
-@pytest.mark.skipif(shutil.which("cargo") is None, reason="there is no Rust toolchain")
 @pytest.mark.timeout(900)  # downloads and builds
 def test_the_tests_in_rust_pass() -> None:
+    rust = subprocess.run([".ci/require-rust"], cwd=NATIVE.parent, capture_output=True, text=True, check=False)
+    if rust.returncode:
+        pytest.skip(rust.stderr.strip())
     command = ["cargo", "test", "--locked", "--quiet", "--lib"]
     ran = subprocess.run(command, cwd=NATIVE, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
