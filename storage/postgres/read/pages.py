@@ -20,7 +20,7 @@ from ringward.storage.postgres.read.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.scans.paging import PageRow, Scan, ScanStep, SortedRows, scan_page
-from ringward.storage.tables import Index, Restriction, Table
+from ringward.storage.tables import ATTRIBUTES, Index, Restriction, Table
 from ringward.storage.tokens import page_of_rows, row_id_of
 
 _LED_ROWS = 5000  # the most index entries that one statement sorts, some 10 ms; more are scanned in steps
@@ -170,11 +170,13 @@ def _led_statement(table: Table, index: Index, restricted: tuple[str, ...]) -> s
         led.append(column)
     places = {column: f"${place}" for place, column in enumerate(restricted, _FIRST_VALUE)}
     entered = {column: "one.id" if column == columns[1] else places[column] for column in led}
+    # Without ``expired``, attributes_by_name has this order too, but is read whole for each id.
+    order = [*columns[len(led) :], *(["expired"] if table is ATTRIBUTES else [])]
     return _filled(
         _LED,
         table,
         listed=places[columns[1]],
-        order=f"ORDER BY {', '.join(columns[len(led) :])}" if len(led) < len(columns) else "",
+        order=f"ORDER BY {', '.join(order)}" if order else "",
         led="".join(f" AND {column} = {value}" for column, value in entered.items()),
         rest=_condition(item for item in places.items() if item[0] not in led),
         most=str(_LED_ROWS + 1),

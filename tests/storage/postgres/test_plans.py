@@ -253,7 +253,7 @@ async def test_tuples_of_named_subjects_are_found_by_subject_and_attributes_by_e
         (look,) = await of_tuples.looks(mode)
         assert look.index == "tuples_by_subject"
         (look,) = await of_attributes.looks(mode)
-        assert look.index in ("attributes_by_entity", "attributes_by_name")
+        assert look.index == "attributes_by_entity"  # the other index would be read whole for each id
         assert "entity_id" in look.condition
 
 
