@@ -294,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_may_grow_as_old_as_it_likes_does() {
-        const A_CENTURY: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+        const A_CENTURY: Duration = Duration::from_hours(100 * 365 * 24);
         assert!(holding(Duration::MAX).one_age() > A_CENTURY);
     }
 }
