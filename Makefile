@@ -26,7 +26,7 @@ export PATH := $(CURDIR)/.venv/programs/bin:$(PATH):$(HOME)/.cargo/bin:/usr/sbin
 INSTALL = { $(UV) pip install --quiet --python $(or $(2),$(BIN))/python --no-deps --require-hashes -r $(1) \
 	|| $(or $(2),$(BIN))/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes -r $(1); }
 
-.PHONY: clients check-clients help setup run cluster servers extended-programs rust-tests ready ready-all test test-all bench check check-python check-rust docs check-docs check-docs-types fmt proto console vscode lock lock-programs clean always
+.PHONY: clients check-clients help setup run cluster servers extended-programs ready ready-all test test-all bench check check-python check-rust docs check-docs check-docs-types fmt proto console vscode lock lock-programs clean always
 
 help: ## list the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -76,11 +76,7 @@ ready: setup servers
 extended-programs:
 	@.ci/install-extended
 
-# Built here, the tests in Rust take no cores from the other tests.
-rust-tests:
-	@if bash .ci/require-rust; then cd native && cargo test --locked --quiet --lib --no-run; fi
-
-ready-all: setup extended-programs rust-tests clients docs
+ready-all: setup extended-programs clients docs
 	@:
 
 # The clients in TypeScript and Go, each with the program through which the tests call it.

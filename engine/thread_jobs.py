@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Hashable
 from functools import partial
 
+from ringward.model.waiting import until_done
+
 
 class ThreadJobs[K: Hashable, V]:
     """The jobs in progress, by key, for use from one event loop.
@@ -36,7 +38,7 @@ class ThreadJobs[K: Hashable, V]:
             job = self._jobs[key] = asyncio.create_task(asyncio.to_thread(work))
             job.add_done_callback(partial(self._finish, key, keep))
         # Unlike awaiting the job itself, this leaves it running if the caller is cancelled.
-        await asyncio.wait([job])
+        await until_done(job)
         return job.result()
 
     def _finish(self, key: K, keep: Callable[[K, V], object], job: asyncio.Future[V]) -> None:

@@ -49,7 +49,8 @@ def refusal(command: str, home: Path) -> str:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        pytest.param(DEEP, TOO_DEEP, id="flow"),
+        pytest.param("[" * 500 + "]" * 500, TOO_DEEP, id="flow"),
+        pytest.param(DEEP, "not valid YAML: exceeded maximum nesting depth", id="flow beyond the limit of libyaml"),
         pytest.param("- " * 100_000, TOO_DEEP, id="block"),
         pytest.param(
             "[&a0 {k: v}" + "".join(f", &a{n + 1} {{<<: [*a{n}, *a{n}]}}" for n in range(50)) + "]",

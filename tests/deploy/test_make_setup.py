@@ -91,7 +91,6 @@ def test_without_a_usable_toolchain_make_says_what_is_missing_and_goes_on(checko
     assert (ran.stdout, checkout.builds) == ("grpcio\n", 0)
     assert said in ran.stderr
     assert said in checkout.make("check-rust").stderr.partition("native/ is not checked")[2]
-    assert said in checkout.make("rust-tests").stderr
     assert said in checkout.make("setup", "RINGWARD_NATIVE=1", exit_code=2).stderr
 
 

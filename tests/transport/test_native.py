@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
+import sys
+import sysconfig
 from pathlib import Path
 
 import pytest
@@ -17,6 +20,11 @@ def test_the_tests_in_rust_pass() -> None:
     if rust.returncode:
         pytest.skip(rust.stderr.strip())
     command = ["cargo", "test", "--locked", "--quiet", "--lib"]
-    ran = subprocess.run(command, cwd=NATIVE, capture_output=True, text=True, check=False)
+    # PyO3 would look for a static library if Python is linked statically, but conda-forge ships only the shared one.
+    version, folder = sysconfig.get_config_vars("VERSION", "LIBDIR")
+    settings = Path(sys.prefix, "pyo3.txt")
+    settings.write_text(f"version={version}\nshared=true\nlib_name=python{version}\nlib_dir={folder}\n")
+    variables = os.environ | {"PYO3_CONFIG_FILE": str(settings), "LD_LIBRARY_PATH": folder}
+    ran = subprocess.run(command, cwd=NATIVE, env=variables, capture_output=True, text=True, check=False)
     assert ran.returncode == 0, ran.stdout + ran.stderr
     assert "0 failed" in ran.stdout

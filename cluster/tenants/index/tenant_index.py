@@ -139,6 +139,8 @@ class TenantIndex:
         # The number is odd, or the hashes of a shard's keys would collide in their low bits.
         self._shards = expected_rows // _ROWS_PER_SHARD | 1
         self._records: list[dict[EntityKey, Record]] = [{} for _ in range(self._shards)]
+        for shard in self._records:
+            untrack(shard)
         self._holders: dict[tuple[str, str, int], _Holders] = {}  # by entity type, slot and shard
         self._former = [FormerHolders(self._former_bytes) for _ in range(self._shards)]
         # The highest transaction ids that created and that expired a row, by entity type and slot.
@@ -308,7 +310,6 @@ class TenantIndex:
         # Every record has one entry for its versions, so a length of 1 means no live rows.
         if len(record) > 1 or editor.expired:
             shard[entity] = record
-            untrack(shard)
             self._bytes += _ENTRY_BYTES + len(entity) + record_bytes(record)
         else:
             shard.pop(entity, None)
@@ -385,6 +386,7 @@ class TenantIndex:
         table = self._holders.get(place)
         if table is None:
             table = self._holders[place] = {}
+            untrack(table)
             self._bytes += _TABLE_BYTES
         holders = table.get(subject)
         if holders is None:
@@ -394,7 +396,6 @@ class TenantIndex:
         if isinstance(holders, str):
             holders = table[subject] = [subject, holders]
             untrack(holders)
-            untrack(table)
             self._bytes += _LIST_BYTES + len(subject)
         insort(holders, entity, 1)
         self._bytes += 10  # the entity's place in the list

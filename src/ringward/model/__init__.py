@@ -12,6 +12,7 @@ This package imports no other layer.
     erasure.py, undo.py                                    erasing a subject, and what an undo does with a row
     renames/                                               renamed relations and attributes
     turns.py                                               sharing the event loop among tenants
+    waiting.py                                             waiting for a future without cancelling it
     pacer.py                                               pacing background work by how long checks wait
     client_tls/                                            the TLS context of outgoing connections
     backoff.py, suggestions.py                             retry pauses, and "did you mean"

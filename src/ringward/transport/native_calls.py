@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from grpc import StatusCode
 
+from ringward.model.waiting import until_done
 from ringward.transport.calls import Metadata, StatusError
 
 if TYPE_CHECKING:
@@ -288,7 +289,7 @@ class NativeClientCall:
 
     async def opened(self) -> Mapping[str, str]:
         """See ``ClientCall``."""
-        await asyncio.wait((self._opened,))
+        await until_done(self._opened)
         if self._opened.cancelled():  # the call ended before its metadata arrived
             raise self.failure() or StatusError(StatusCode.INTERNAL, "the response has no metadata")
         return self._opened.result()

@@ -25,6 +25,7 @@ import asyncpg
 import structlog
 
 from ringward.model.errors import OutcomeUnknown
+from ringward.model.waiting import until_done
 from ringward.storage.postgres.errors import is_lost_connection
 
 log = structlog.get_logger(__name__)
@@ -219,9 +220,9 @@ async def commit(
     Raises OutcomeUnknown if the transaction may or may not be committed, from the driver's error if the connection was
     lost. Raises the driver's error as it is if the transaction was rolled back.
     """
-    # COMMIT runs in a task of its own, and ``asyncio.wait`` cancels it neither at the timeout nor with the caller.
+    # COMMIT runs in a task of its own, and ``until_done`` cancels it neither at the timeout nor with the caller.
     sent = connection.commit = asyncio.get_running_loop().create_task(_answer_to(connection, statement, arguments))
-    await asyncio.wait([sent], timeout=patience_s)
+    await until_done(sent, timeout_s=patience_s)
     if not sent.done():
         log.warning("the database does not acknowledge a commit; is a synchronous standby missing?", after_s=patience_s)
         raise outcome_unknown("the database did not acknowledge the commit in time")

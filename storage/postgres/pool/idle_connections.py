@@ -30,6 +30,7 @@ from math import inf, nextafter
 
 import structlog
 
+from ringward.model.waiting import until_done
 from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, SessionRefused
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MONITORING, POOLED, Opener, SessionKind
@@ -208,7 +209,7 @@ class IdleConnections:
             # Wake up now and then, since an attempt that hangs triggers no callback and must be followed by another.
             while not waiter.done():
                 self._open_more()
-                await asyncio.wait([waiter], timeout=_RECHECK_S)
+                await until_done(waiter, timeout_s=_RECHECK_S)
         except BaseException:
             self._waiters.pop(waiter, None)
             # A connection may have been handed over just before the cancellation, and would otherwise leak.

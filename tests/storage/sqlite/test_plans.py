@@ -170,6 +170,7 @@ async def test_memberships_and_usersets_of_a_wide_relation_cost_what_those_of_a_
         return watch.steps
 
     for wanted in (Wanted(memberships=("viewer",)), Wanted(usersets=("viewer",))):
+        await steps_of("narrow", wanted)  # the first run of a statement takes more steps
         narrow = await steps_of("narrow", wanted)
         assert narrow < 150
         assert abs(await steps_of("wide", wanted) - narrow) <= 2  # one step more where the index goes on behind

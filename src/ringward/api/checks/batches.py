@@ -33,6 +33,7 @@ from ringward.model import turns
 from ringward.model.current_call import CurrentCall, StalenessBound, current_call
 from ringward.model.pacer import Pacer
 from ringward.model.turns import as_check, give_way, note_checks
+from ringward.model.waiting import until_done
 from ringward.telemetry.spans import Span, current_span, set_span
 
 log = structlog.get_logger(__name__)
@@ -253,7 +254,7 @@ class CheckBatches:
         left_s = until_s - perf_counter()
         if left_s > 0:
             # Hold back the next batch: more head reads would only take time from the backlog.
-            await asyncio.wait([backlog_task], timeout=left_s)
+            await until_done(backlog_task, timeout_s=left_s)
 
     def _defer(self, batch: Batch, entry: BatchEntry, flow: FlowKey) -> asyncio.Task[None]:
         """Append an entry to the backlog of its flow, and return the task that runs the backlog."""

@@ -187,7 +187,7 @@ def check_shape(read: Any, message: Descriptor, place: str, policy: FieldPolicy)
     if message.full_name == _ANY:
         _check_any(read, place, policy)
         return
-    _check_names(read, message, place, policy)
+    _check_members(read, message, place, policy)
     for part in _parts(message):
         for name in {part.name, part.json_name} & read.keys():
             value = read[name]
@@ -204,12 +204,23 @@ def _check_any(read: Mapping[str, Any], place: str, policy: FieldPolicy) -> None
         raise InvalidRequest(f'expected an "@type" at {place}, such as "type.googleapis.com/base.v1.StringValue"')
     if (packed := packed_type(read["@type"])) is not None:
         members = {name: value for name, value in read.items() if name != "@type"}
-        _check_names(members, packed, place, policy)
+        _check_members(members, packed, place, policy)
 
 
-def _check_names(members: Mapping[str, Any], message: Descriptor, place: str, policy: FieldPolicy) -> None:
+def _check_members(members: Mapping[str, Any], message: Descriptor, place: str, policy: FieldPolicy) -> None:
     if not plain_names(message).issuperset(members):
         policy.check_object(members, message, place)
+    for name in _numeric_names(message) & members.keys():
+        for value in members[name] if isinstance(members[name], list) else [members[name]]:
+            if isinstance(value, bool):  # json_format would take it for 1 or 0
+                raise InvalidRequest(f"{_quoted(value)} is not acceptable at {place}.{name}")
+
+
+@cache
+def _numeric_names(message: Descriptor) -> frozenset[str]:
+    """Return the names of the fields of doubles and enums; ``json_format`` itself refuses a bool for an integer."""
+    fields = (field for field in message.fields if field.type in (field.TYPE_DOUBLE, field.TYPE_ENUM))
+    return frozenset(name for field in fields for name in (field.name, field.json_name))
 
 
 def _places(value: Any, shape: _Shape) -> Iterator[tuple[str, Any]]:
