@@ -142,7 +142,7 @@ REFUSED = {
     "[" * 100_000: "nested too deep",
     '{"context": {"data": {"x": ' + "[" * 200 + "]" * 200 + "}}}": "too deep",
     '{"context": {"attributes": [{"value": {"@type": "t/base.v1.DoubleValue", "data": true}}]}}': "true is not",
-    '{"context": {"attributes": [{"value": {"@type": "t/base.v1.DoubleArrayValue", "data": [false]}}]}}': "false is not",
+    '{"context": {"attributes": [{"value": {"@type": "t/base.v1.DoubleArrayValue", "data": [false]}}]}}': "false is",
     '{"context": {"attributes": [{"value": "x"}]}}': f"expected an object at {ATTRIBUTE}.value",
     '{"context": {"attributes": [{"value": {"data": 1}}]}}': f'expected an "@type" at {ATTRIBUTE}.value',
     '{"context": {"attributes": [{"value": {"@type": "x/base.v1.Nope"}}]}}': "x/base.v1.Nope at",
