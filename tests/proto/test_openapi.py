@@ -130,6 +130,7 @@ def test_every_operation_documents_its_errors(operation: dict[str, Any]) -> None
         )
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}
         conditional = {"changesApply", "changesAdd", "undoPlan", "undoApply", "cascadePlan", "cascadeApply", "leaseSet"}
+        conditional.add("clusterDrain")  # the node may be in no cluster
         has_preconditions = {"409"} if operation["operationId"] in conditional else set()
         assert set(operation["responses"]) == usual | can_be_off | {"403"} | has_preconditions
 
