@@ -24,6 +24,7 @@ from typing import Any, NamedTuple
 import asyncpg
 
 from ringward.model.errors import Misconfigured
+from ringward.model.waiting import until_done
 from ringward.storage.postgres.errors import (
     DRIVER_ERRORS,
     SessionSilent,
@@ -242,7 +243,7 @@ class _OverlappingAttempts:
         if number == len(self._started):
             self._start_next()
         while self._waiting:
-            await asyncio.wait([self._started[number]], timeout=_HEAD_START_S)
+            await until_done(self._started[number], timeout_s=_HEAD_START_S)
             if self._started[number].done():
                 break
             self._start_next()

@@ -4,8 +4,6 @@ It runs on a thread, and works in calls that release the interpreter's lock. Pag
 keys get provisional numbers. ``finish`` sorts the keys, renumbers the rows, and sorts those in both directions. Steps
 go block by block and free their input early, which keeps the peak near ``peak_bytes``.
 """
-# NumPy gives the result of indexing by an array the type Any.
-# mypy: warn-return-any=False
 
 from __future__ import annotations
 
@@ -198,16 +196,20 @@ class _RowOrder:
         """
 
         def edge_of(slot: Array, subject: Array) -> Array:
-            return slot * self._count + numbers[subject]
+            edge: Array = slot * self._count + numbers[subject]
+            return edge
 
         def item_of(entity: Array, edge: Array) -> Array:
-            return numbers[entity] * self._span + np.where(self.is_relationship(edge), edge, edge - edge % self._count)
+            place = np.where(self.is_relationship(edge), edge, edge - edge % self._count)
+            item: Array = numbers[entity] * self._span + place
+            return item
 
         table["edge"] = mapped(edge_of, self._edge_type, table.pop("slot"), table.pop("subject"))
         table["item"] = mapped(item_of, np.uint64, table.pop("entity"), table["edge"])
 
     def is_relationship(self, edge: Array) -> Array:
-        return self._is_relation[edge // self._count]
+        mask: Array = self._is_relation[edge // self._count]
+        return mask
 
     def reverse(self, items: Array, edges: Array) -> Array:
         """Return the integers that sort the rows by subject."""
@@ -215,7 +217,8 @@ class _RowOrder:
         def reverse_of(item: Array, edge: Array) -> Array:
             subject = edge % self._count
             listed = np.where(self.is_relationship(edge) | (subject == self._true), subject, self._other_value)
-            return listed * self._span + (edge - subject) + item // self._span
+            order: Array = listed * self._span + (edge - subject) + item // self._span
+            return order
 
         return mapped(reverse_of, np.uint64, items, edges)
 
