@@ -16,6 +16,7 @@ from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.storage.postgres.store import PostgresStorage
 from tests.support.eventually import eventually, wait_until
+from tests.support.passwords import ask_for_passwords, set_password
 from tests.support.patience import NEVER_S
 from tests.support.postgres import PostgresServer
 from tests.support.store_examples import head_of, tuples, tuples_at
@@ -126,11 +127,9 @@ async def test_calls_and_pings_share_one_connection_while_the_server_is_full(own
 
 @pytest.mark.slow
 async def test_a_wrong_password_raises_storage_failed(own_server: PostgresServer) -> None:
-    own_server.execute("CREATE ROLE guarded LOGIN PASSWORD 'right'")
-    rules = own_server.folder / "data" / "pg_hba.conf"
-    rules.write_text("host all guarded all scram-sha-256\n" + rules.read_text())
-    own_server.stop()
-    own_server.start()
+    own_server.execute("CREATE ROLE guarded LOGIN")
+    set_password(own_server, "guarded", "right")
+    ask_for_passwords(own_server)
     own_server.execute(
         "GRANT USAGE ON SCHEMA ringward TO guarded; GRANT SELECT ON ALL TABLES IN SCHEMA ringward TO guarded"
     )

@@ -10,6 +10,7 @@ import pytest
 from ringward.model.errors import Misconfigured, StorageFailed, Unavailable
 from ringward.storage.postgres.admin.readiness import is_migrated, open_connection, wait_for_server
 from ringward.storage.postgres.settings import PostgresSettings, place_of
+from tests.support.passwords import ask_for_passwords, set_password
 from tests.support.patience import PATIENCE_S
 from tests.support.pgbouncer import pooled
 from tests.support.postgres import Databases, PostgresServer
@@ -102,11 +103,9 @@ async def test_a_missing_database_and_a_wrong_password_are_named(own_server: Pos
     missing = await failure_at(own_server.uri("not_there"))
     assert missing.endswith('does not have the database named in its URI (database "not_there" does not exist)')
 
-    own_server.execute("CREATE ROLE guarded LOGIN PASSWORD 'right'")
-    rules = own_server.folder / "data" / "pg_hba.conf"
-    rules.write_text("host all guarded all scram-sha-256\n" + rules.read_text())
-    own_server.stop()
-    own_server.start()
+    own_server.execute("CREATE ROLE guarded LOGIN")
+    set_password(own_server, "guarded", "right")
+    ask_for_passwords(own_server)
     refused = await failure_at(own_server.uri().replace("postgres@", "guarded:wrong@"))
     assert refused.endswith('the user or the password in its URI (password authentication failed for user "guarded")')
 
