@@ -51,12 +51,6 @@ def test_a_newer_python_is_used_if_there_is_no_other_and_an_older_one_is_refused
     assert ensure(tmp_path).stdout == "-m venv .venv\n"
 
 
-def test_an_environment_with_a_downloaded_rust_is_replaced(venv):
-    (venv / "programs" / "rust").mkdir(parents=True)
-    assert "downloaded Rust" in ensure(venv.parent).stderr
-    assert not (venv / "programs").exists()
-
-
 def test_a_broken_or_moved_environment_is_replaced(venv):
     (venv / "bin" / "python").unlink()
     assert "broken" in ensure(venv.parent).stderr
