@@ -8,15 +8,27 @@ from tests.tools.sync.application import ANN, FILE, share, until
 pytestmark = pytest.mark.slow
 
 
-def test_triggers_follow_renamed_key_columns(app):
+@pytest.mark.parametrize("removal", ['DELETE FROM "Share"', 'TRUNCATE "Share"'])
+def test_triggers_follow_renamed_key_columns(app, removal):
     app.change("""INSERT INTO "User" VALUES ('cy')""", *(share(f"u{number}") for number in range(5)))
     app.client.write("document:1#guest@user:cy")
     app.sql('ALTER TABLE "User" RENAME id TO key; ALTER TABLE "Share" RENAME "docId" TO doc')
-    receipt = app.commit("""DELETE FROM "User" WHERE key = 'cy'""", 'DELETE FROM "Share"')
+    receipt = app.commit("""DELETE FROM "User" WHERE key = 'cy'""", removal)
     app.install(FILE.replace("User.id", "User.key").replace("docId", "doc"))
     assert app.wait(receipt) == "pending"
     app.deliver()
     assert (app.wait(receipt), app.stored()) == ("visible", {ANN})
+
+
+def test_a_truncation_follows_renamed_key_and_tenant_columns(empty):
+    file = '{entities: {document: d.id}, tables: {table: d, tenant: org, rows: "document:{id}#owner@user:{owner}"}}'
+    empty.set_up(file, tables="CREATE TABLE d (id int PRIMARY KEY, org text, owner text)")
+    empty.change(f"INSERT INTO d VALUES (1, '{empty.tenant}', NULL)")
+    empty.client.write("document:1#guest@user:cy")
+    empty.sql("""ALTER TABLE d RENAME id TO "the 'key' %s"; ALTER TABLE d RENAME org TO firm; TRUNCATE d""")
+    empty.sql("""ALTER TABLE d RENAME "the 'key' %s" TO id; ALTER TABLE d RENAME firm TO org""")
+    empty.deliver()
+    assert empty.stored() == set()
 
 
 def test_a_change_without_its_key_column_is_pending_until_a_comparison(app):

@@ -46,12 +46,14 @@ BEGIN
     IF TG_NARGS > 0 AND pg_partition_root(TG_RELID) IS NULL THEN  -- a partition that was detached
       RETURN NULL;
     END IF;
-    is_gone := NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {key}){lacks_tenant};
+    is_gone := NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {present_key})\
+{lacks_tenant};
     IF NOT is_gone THEN
       EXECUTE format(
         'WITH made AS (%1$s SELECT DISTINCT $1 || ({truncated}), $2, $3, 0, $4'
         ' FROM %3$s %4$s WHERE {truncated_key} IS NOT NULL RETURNING id) SELECT min(id) FROM made',
-        {insert_text}, {key}, CASE WHEN pg_partition_root(TG_RELID) IS NULL THEN 'ONLY' END, TG_RELID::regclass
+        {insert_text}, {present_key}, CASE WHEN pg_partition_root(TG_RELID) IS NULL THEN 'ONLY' END, \
+TG_RELID::regclass{present_tenant}
       ) INTO first_id USING {prefix}, began, {is_own}, {whole};
     END IF;
     IF is_gone OR row_security_active(TG_RELID) OR current_setting('transaction_isolation') <> 'read committed' THEN
@@ -75,7 +77,8 @@ BEGIN
     END IF;
     is_gone := {is_own} AND old_row[1] IS NOT NULL AND old_row[1] IS DISTINCT FROM new_row[1];
     IF is_gone AND pg_partition_root(TG_RELID) IS NOT NULL THEN  -- it may have moved to another partition
-      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE {same_row})', pg_partition_root(TG_RELID), {keys})
+      EXECUTE format('SELECT NOT EXISTS (SELECT FROM %s WHERE {same_row})', pg_partition_root(TG_RELID), \
+{present_key}{present_tenant})
       INTO is_gone USING OLD;
     END IF;
     BEGIN
@@ -429,9 +432,10 @@ def tenant_expression(column: Column, text_of: Callable[[str], str]) -> str:
 def _id_parts(watch: Watch, present_names: Mapping[str, str]) -> dict[str, str]:
     parts = {
         "composed": "",
-        "keys": present_names.get(watch.key.name, literal(watch.key.name)),
         "lacks_tenant": "",
         "notifies": "first_id IS NOT NULL",
+        "present_key": present_names.get(watch.key.name, literal(watch.key.name)),
+        "present_tenant": "",
         "same_row": "%2$I = ($1).%2$I",
         "truncated": "to_jsonb(%2$I) #>> ''{}''",
         "truncated_key": "%2$I",
@@ -444,9 +448,6 @@ def _id_parts(watch: Watch, present_names: Mapping[str, str]) -> dict[str, str]:
         own = id_expression(watch.key, text_of)
         return f"{tenant_expression(tenant, text_of)} || '/' || {own}" if tenant else own
 
-    def in_format(text: str) -> str:
-        return text.replace("%", "%%").replace("'", "''")
-
     def assignments(row: str) -> list[str]:
         def text_of(name: str) -> str:
             return f"{row}[{watch.columns.index(name) + 3}]"
@@ -457,12 +458,15 @@ def _id_parts(watch: Watch, present_names: Mapping[str, str]) -> dict[str, str]:
     lines = [*assignments("old_row"), *assignments("new_row")]
     if tenant:
         name = literal(tenant.name)
+        present = present_names[tenant.name]
         lines.append(f"IF {name} = ANY (missing) THEN missing := missing || {literal(watch.key.name)}::text; END IF;")
         parts["lacks_tenant"] = (
-            f" OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {name})"
+            f" OR NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = TG_RELID AND attname = {present})"
         )
         parts["same_row"] += " AND %3$I = ($1).%3$I"
-        parts["keys"] += f", {present_names[tenant.name]}"
-    truncated = in_format(key(lambda name: f"to_jsonb({quoted(name)}) #>> '{{}}'"))
+        parts["present_tenant"] = f", {present}"
+    # This becomes part of a text for format(), whose arguments 2 and 5 name the columns. NUL stands for their ``%``.
+    truncated = key(lambda name: f"to_jsonb(\0{2 if name == watch.key.name else 5}$I) #>> '{{}}'")
+    truncated = truncated.replace("%", "%%").replace("'", "''").replace("\0", "%")
     composed = "".join(f"\n    {each}" for each in lines)
     return parts | {"composed": composed, "notifies": "false", "truncated": truncated, "truncated_key": truncated}
