@@ -10,7 +10,9 @@ from sqlalchemy.orm import DeclarativeBase, Session, mapped_column
 
 from ringward_client import Entity, Related
 from ringward_client.outbox import commands
+from ringward_client.outbox.triggers.installation import triggers_of
 from ringward_client.sqlalchemy import Outbox
+from ringward_client.sqlalchemy.database import SqlalchemyTransaction
 from tests.sdk.drive import SCHEMA
 from tests.sdk.drive.tables import Base, engine_for
 from tests.support.postgres import postgres_version
@@ -63,6 +65,14 @@ def run(engine, *statements):
     with Session(engine) as session, session.begin():
         for each in statements:
             session.execute(sa.text(each) if isinstance(each, str) else each)
+
+
+def drop_triggers(engine, table):
+    with engine.begin() as connection:
+        triggers = triggers_of(SqlalchemyTransaction(connection))
+        for name in (name for name, found in triggers.installed.items() if found == table):
+            for statement in triggers.removal(name):
+                connection.exec_driver_sql(statement)
 
 
 def command(outbox, name, **options):

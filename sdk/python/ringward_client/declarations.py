@@ -207,6 +207,11 @@ def ensure_decided(declarations: Iterable[Declaration]) -> None:
         raise InvalidDeclaration("; ".join(found))
 
 
+def members_of(declarations: Iterable[Declaration]) -> set[str]:
+    """Return the declared relations and attributes, as ``type.name``."""
+    return {f"{each.type}.{source.name}" for each in declarations for source in each.sources}
+
+
 def ensure_admitted(declarations: Collection[Declaration], schema: Any) -> None:
     """Raise InvalidDeclaration, naming each part that a ``base.v1.SchemaDefinition`` does not admit.
 
@@ -232,21 +237,21 @@ def _loses_conditions(declaration: Declaration, name: str, schema: Any) -> bool:
     types = schema.entity_definitions
     declared = {(each.subject_type, each.subject_relation) for each in declaration.sources if each.name == name}
     return any(
-        "parameters" in _field_values(schema.rule_definitions[rule], "function")
+        "parameters" in field_values(schema.rule_definitions[rule], "function")
         for each in types[declaration.type].relations[name].relation_references
         if each.relation and (each.type, each.relation) not in declared
-        for rule in _field_values(types[each.type].permissions.get(each.relation), "rule_name")
+        for rule in field_values(types[each.type].permissions.get(each.relation), "rule_name")
     )
 
 
-def _field_values(value: Any, name: str) -> Iterator[str]:
+def field_values(value: Any, name: str) -> Iterator[Any]:
     """Yield the values of all fields with a name, at any depth of a message."""
     if hasattr(value, "ListFields"):
         for descriptor, each in value.ListFields():
-            yield from [each] if descriptor.name == name else _field_values(each, name)
+            yield from [each] if descriptor.name == name else field_values(each, name)
     elif isinstance(value, Sequence) and not isinstance(value, str | bytes):
         for each in value:
-            yield from _field_values(each, name)
+            yield from field_values(each, name)
 
 
 def _mismatches(declarations: Iterable[Declaration], schema: Any) -> Iterator[str]:

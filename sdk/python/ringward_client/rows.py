@@ -274,9 +274,16 @@ class StoredRows:
         response = self._run(retried(call, read_policy))
         return {*response.bans}, {*response.possible_bans}
 
-    def relationships(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
-        """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too."""
-        call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", filter=where)
+    def relationships(
+        self, cursor: Cursor | None = None, /, *, relations: Sequence[str] = (), **where: object
+    ) -> Iterator[Row]:
+        """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too.
+
+        Args:
+            relations: Only those of these relations, in place of the field ``relation``.
+        """
+        fields = {"filter": where, "relations": relations}
+        call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
         for page in self._pages(call, cursor):
             for each in page.relationships:
                 row = each.tuple

@@ -11,7 +11,7 @@ from ringward_client.clients import stored_rows
 from ringward_client.outbox import leases, reconciliation, tables
 from ringward_client.rows import StoredRows
 from tests.sdk.drive import SCHEMA, stored
-from tests.sdk.outboxes import command, engine, run, stack, start
+from tests.sdk.outboxes import command, drop_triggers, engine, run, stack, start
 
 __all__ = ("engine", "stack", "start")
 
@@ -100,6 +100,33 @@ def test_the_worker_leaves_the_ban_of_a_missing_row_to_the_user(after, ringward_
     assert (code, "run reconcile --repair" in output, stored(ringward_client)) == (1, True, {BAN, GRANT, *KEPT})
     assert command(outbox, "reconcile", repair=True)[0] == 0
     assert (command(outbox, "status")[0], stored(ringward_client)) == (0, KEPT)
+
+
+def test_a_cascade_from_a_table_without_triggers_lifts_no_ban(after, ringward_client, engine):
+    outbox = after()
+    drop_triggers(engine, "users")
+    run(engine, NO_USER)
+    assert stored(ringward_client) == {BAN, GRANT, *KEPT}
+    assert "user:eve has no row" in outbox.status().refused["document:1"]
+    outbox.reconcile(repair=True)
+    assert (stored(ringward_client), outbox.status().refused) == (KEPT, {})
+
+
+def test_such_a_cascade_lifts_a_ban_that_holds_no_grant_back(after, ringward_client, engine):
+    outbox = after()
+    ringward_client.delete(GRANT)
+    drop_triggers(engine, "users")
+    run(engine, NO_USER)
+    assert (stored(ringward_client), outbox.status().refused) == (KEPT, {})
+
+
+def test_a_recorded_deletion_in_a_later_batch_holds_back_no_ban(after, ringward_client, engine):
+    outbox = after()
+    outbox.deliver()
+    with engine.begin() as connection:
+        connection.exec_driver_sql(NO_USER)
+    outbox.deliver()  # one type after the other
+    assert (stored(ringward_client), outbox.status().refused) == (KEPT, {})
 
 
 def test_a_subject_without_a_foreign_key_needs_no_row(after, ringward_client, engine):

@@ -7,9 +7,8 @@ import pytest
 import sqlalchemy as sa
 
 from ringward_client import InvalidDeclaration
-from ringward_client.outbox.triggers.installation import triggers_of
 from ringward_client.sqlalchemy import Outbox
-from ringward_client.sqlalchemy.database import SqlalchemyDatabase, SqlalchemyTransaction
+from ringward_client.sqlalchemy.database import SqlalchemyDatabase
 from tests.sdk.drive import stored
 from tests.sdk.drive.tables import Base, Folder
 from tests.sdk.outboxes import (
@@ -17,6 +16,7 @@ from tests.sdk.outboxes import (
     BEN,
     TWO_FOLDERS,
     command,
+    drop_triggers,
     engine,
     folders,
     on_postgres,
@@ -31,14 +31,6 @@ __all__ = ("engine", "ringward_schema", "stack", "start")
 
 DOCUMENT = "INSERT INTO documents (title, folder_id) VALUES ('', 1)"
 PARENT = "document:1#parent@folder:1"
-
-
-def drop_triggers(engine, table):
-    with engine.begin() as connection:
-        triggers = triggers_of(SqlalchemyTransaction(connection))
-        for name in (name for name, found in triggers.installed.items() if found == table):
-            for statement in triggers.removal(name):
-                connection.exec_driver_sql(statement)
 
 
 def test_a_type_without_triggers_is_named_and_blocks_no_other(engine, start, ringward_client):

@@ -7,6 +7,7 @@ from sqlalchemy.orm import DeclarativeBase, mapped_column
 from ringward.schema.compiler import compile_schema
 from ringward_client import Entity, Related, Relationship, SubjectSet
 from ringward_client.outbox.twins import twin_names
+from tests.sdk.drive import SCHEMA
 from tests.sdk.outbox.drift_passes import drift_after_pass, small_pages_without_pauses
 from tests.sdk.outboxes import engine, run, stack, start
 from tests.support.renamed_schemas import LIVE
@@ -76,6 +77,28 @@ def test_a_declared_ban_outlasts_its_deleted_subject_under_both_names(engine, st
     before = stored()
     run(engine, "DELETE FROM users")
     assert stored() == before
+
+
+@pytest.mark.parametrize("ringward_schema", [SCHEMA])
+@pytest.mark.parametrize(("kind", "old"), [("team:1", "admin"), ("document:1", "level")])
+def test_a_name_that_a_finished_rename_has_dropped_is_refused_and_delays_nothing_else(
+    engine, start, ringward_client, kind, old
+):
+    outbox = start()
+    run(
+        engine,
+        "INSERT INTO users VALUES ('eve')",
+        "INSERT INTO teams VALUES (1)",
+        "INSERT INTO memberships VALUES (1, 1, 'eve', 'admin')",
+        "INSERT INTO documents (id, title, owner_id, level) VALUES (1, '', 'eve', 3)",
+    )
+    declared = "admin @user" if old == "admin" else "level integer"
+    ringward_client.write_schema(SCHEMA.replace(declared, f"{declared.replace(old, 'other')} renamed from {old}\n"))
+    ringward_client.write_schema(SCHEMA.replace(old, "other"))
+    run(engine, "DELETE FROM memberships", "UPDATE documents SET owner_id = NULL, level = NULL")
+    assert {each.relation for each in ringward_client.relationships()} <= {"other"}
+    assert [*outbox.status().refused] == [kind]
+    assert f"the schema has no {kind[:-2]}.{old}" in outbox.status().refused[kind]
 
 
 def test_the_client_reads_the_clauses_as_the_server_does():

@@ -5,7 +5,9 @@ from datetime import UTC, datetime
 import pytest
 
 from ringward.sdk import rows
+from ringward.tools.sync import rounds
 from ringward_client import Everyone, Relationship
+from tests.support.patience import NEVER_S
 from tests.tools.sync.application import ANN, FILE, SCHEMA, TABLES, share
 
 pytestmark = pytest.mark.slow
@@ -213,15 +215,74 @@ def test_a_new_change_does_not_wait_for_a_backlog(app):
     assert (app.wait(receipt), app.allows("bob"), app.status()["undelivered"] > 0) == ("visible", False, True)
 
 
-def test_a_move_between_folders_keeps_their_bans_while_grants_are_withheld(empty):
+@pytest.fixture
+def in_folders(empty):
+    """Eve views document 1, but is banned from its folder 2, and from the folder 3."""
     schema = SCHEMA.replace("or blocked)", "or parent.banned)").replace("or guest", "or parent.viewer")
     file = FILE.replace('{isPublic}"', '{isPublic}", "document:{id}#parent@document:{org}"')
     empty.set_up(file, schema=schema.replace("relation guest @user", "relation parent @document"))
     bans = (share("eve", "BANNED", document=each) for each in (2, 3))
     empty.change("""INSERT INTO "Document" (id, org) VALUES (1, '2'), (2, NULL), (3, NULL)""", *bans, share("eve"))
-    empty.change(share("bob", "MUTED"))
-    assert empty.change("""UPDATE "Document" SET org = '3' WHERE id = 1""") == "visible"
-    assert ("document:1#parent@document:3" in empty.stored(), empty.allows("eve")) == (True, False)
+    return empty
+
+
+def test_a_move_between_folders_keeps_their_bans_while_grants_are_withheld(in_folders):
+    app = in_folders
+    app.change(share("bob", "MUTED"))
+    assert app.change("""UPDATE "Document" SET org = '3' WHERE id = 1""") == "visible"
+    assert ({each for each in app.stored() if "#parent" in each}, app.allows("eve")) == (
+        {"document:1#parent@document:3"},
+        False,
+    )
+
+
+@pytest.mark.parametrize("folder", ["a b", "*"])
+@pytest.mark.parametrize("is_recorded", [True, False])
+def test_a_link_stays_while_the_one_that_replaces_it_is_refused(in_folders, folder, is_recorded):
+    app = in_folders
+    app.change(share("bob"))
+    changes = f"""UPDATE "Document" SET org = '{folder}' WHERE id = 1; DELETE FROM "Share" WHERE "userId" = 'bob'"""
+    if is_recorded:
+        assert app.change(changes) == "refused"
+    else:
+        with app.unrecorded():
+            app.sql(changes)
+        app.command("run", "--once", code=None)
+    assert (app.allows("eve"), app.allows("bob")) == (False, False)
+    assert app.change("""UPDATE "Document" SET org = NULL WHERE id = 1""") == "visible"
+    assert app.allows("eve")
+
+
+def test_a_refused_member_of_a_team_that_can_be_banned_keeps_no_other_in_it(empty):
+    schema = SCHEMA.replace("relation blocked @user", "relation blocked @team#member")
+    file = """tables: [{table: m, rows: "team:1#member@user:{person}"}]"""
+    empty.set_up(file, tables="CREATE TABLE m (person text)", schema=schema)
+    empty.change("INSERT INTO m VALUES ('ann')")
+    assert (empty.change("UPDATE m SET person = 'a b'"), empty.stored()) == ("refused", set())
+
+
+def test_a_cascade_from_a_table_without_triggers_lifts_no_ban(app):
+    app.change(share("eve", "BANNED"), share("bob"))
+    app.client.write("document:1#guest@user:eve")
+    app.sql('ALTER TABLE "Document" DISABLE TRIGGER USER; DELETE FROM "Document"')
+    app.deliver()
+    assert (app.allows("eve"), app.allows("bob")) == (False, False)
+    assert "document:1 has no row" in app.status()["refused"][0]["reason"]
+    app.command("run", "--once", code=None)
+    assert (app.stored(), app.status()["refused"]) == (set(), [])
+
+
+def test_a_revocation_right_after_a_rename_has_finished_is_not_taken_for_delivered(app, monkeypatch):
+    monkeypatch.setattr(rounds, "_SCHEMA_AGE_S", NEVER_S)
+    with app.target() as target:
+        app.commit(share("bob"))
+        target.deliver(target.due_marks(wait_s=0))
+        renamed = SCHEMA.replace("viewer", "other")
+        app.client.write_schema(renamed.replace("@team#member", "@team#member renamed from viewer"))
+        app.client.write_schema(renamed)
+        receipt = app.commit('DELETE FROM "Share"')
+        target.deliver(target.due_marks(wait_s=0))
+    assert app.wait(receipt) == "refused"
 
 
 @pytest.mark.parametrize("old", ["viewer", "banned"])

@@ -13,16 +13,20 @@ from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import NamedTuple
 
-from ..declarations import InvalidDeclaration, ensure_admitted
+import grpc
+
+from ..declarations import InvalidDeclaration, ensure_admitted, members_of
+from ..errors import CallFailed
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
 from .journal import JournalEntry
 from .leases import Heartbeat, leased
-from .selections import BAD_VALUE, Selection, selections_of, without_rows
+from .missing_rows import unrecorded_deletions
+from .selections import BAD_VALUE, Selection, selections_of, within_schema, without_rows
 from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
 from .triggers.installation import audit
 from .twins import without_twins
-from .wanted import merged
+from .wanted import WantedRows, merged
 from .withholding import Unwritten, write_or_withhold
 
 log = logging.getLogger("ringward_client")
@@ -30,6 +34,7 @@ log = logging.getLogger("ringward_client")
 _RETRY_REFUSED_S = 60.0
 _PAUSE_S = 0.01
 _WITHHELD = "the entity may lack a ban, so its new grants are withheld"
+_UNRECORDED = "{} has no row, but no trigger has recorded its deletion; run reconcile --repair"
 
 
 class BatchResult(NamedTuple):
@@ -53,6 +58,24 @@ class BatchResult(NamedTuple):
         return [each for each in self.differences if each.entity not in self.marked and each.subject not in self.marked]
 
 
+class _Findings(NamedTuple):
+    """The result of reading a batch on both sides.
+
+    Attributes:
+        marks: By id.
+        gone: The entities that count as deleted.
+        unreadable: Why the application's rows of an entity could not be read.
+        hidden: The result of ``_hidden_rows``.
+    """
+
+    marks: Mapping[int, Mark]
+    gone: Collection[str]
+    wanted: WantedRows
+    differences: Sequence[Difference]
+    unreadable: Mapping[str, str]
+    hidden: Mapping[Row, str]
+
+
 @dataclass
 class Delivery:
     """Delivers the outbox of one database to one tenant.
@@ -61,6 +84,7 @@ class Delivery:
 
     Attributes:
         withholds_grants: Whether an entity that may lack a ban gets no new grants; see withholding.py.
+        members: The relations and attributes that the tenant's schema has; empty if that is not known.
     """
 
     database: Database
@@ -68,6 +92,7 @@ class Delivery:
     _: KW_ONLY
     heartbeat: Heartbeat | None = None
     withholds_grants: bool = True
+    members: Collection[str] = ()
 
     def verify(self) -> None:
         """Raise InvalidDeclaration unless the tenant's schema admits the declarations."""
@@ -134,21 +159,8 @@ class Delivery:
             result = BatchResult({*entities} - lease.entities)
             if not lease.entities:
                 return result
-            with self.database.transaction(is_snapshot=True) as transaction:
-                marks = tables.marks_of(transaction, lease.entities)
-                unmarked = [Mark(each, None) for each in lease.entities if compares_all]
-                selections, rows, refused = self._read(transaction, [*marks.values(), *unmarked])
-                hidden = _hidden_rows(transaction, selections, rows)
-                readable = [mark for mark in (*marks.values(), *unmarked) if mark.entity not in refused]
-                gone = self._deleted(transaction, readable)
-            wanted = merged(rows)
-            # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
-            stored = [row for each in selections for row in each.without(gone).stored(self.stored) if row not in hidden]
-            removed = self.managed(self._rows_of_deleted(gone), are_deleted=True)
-            # An attribute whose value is unknown stays as it is.
-            unknown = {row[:6] for row in wanted.faults if not row[3]}
-            found = differences(wanted.rows, [*self.managed(stored), *removed])
-            found = [each for each in found if each[:6] not in unknown and (only is None or only(each))]
+            marks, gone, wanted, found, unreadable, hidden = self._compare(lease.entities, compares_all=compares_all)
+            found = [*filter(only, found)]
             faults = {f"{row[0]}:{row[1]}": row[6] for row in wanted.faults}
             result = result._replace(marked={mark.entity for mark in marks.values()}, differences=found)
             if is_dry:
@@ -173,14 +185,58 @@ class Delivery:
                 # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
                 self.stored.wait_for_read_lease()
             # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
-            kept = [mark if mark.entity in refused else mark._replace(is_deleted=False) for mark in marks.values()]
-            refused |= _reasons(left, faults, lease.entities)
+            kept = [mark if mark.entity in unreadable else mark._replace(is_deleted=False) for mark in marks.values()]
+            refused = {**unreadable} | _reasons(left, faults, lease.entities)
             refused |= {f"{row[0]}:{row[1]}": reason for row, reason in hidden.items()}
             remaining = self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *wanted.faults])
             later = (Mark(entity, None, due_at=due_at) for entity, due_at in wanted.due.items())
             lease.finish(marks, [*remaining, *later], entry)
             withheld = {*left.withheld}
             return result._replace(refused=refused, differences=[each for each in found if each not in withheld])
+
+    def _compare(self, entities: Collection[str], *, compares_all: bool) -> _Findings:
+        """Read leased entities in the application, and then in Ringward."""
+        with self.database.transaction(is_snapshot=True) as transaction:
+            marks = tables.marks_of(transaction, entities)
+            unmarked = [Mark(each, None) for each in entities if compares_all]
+            selections, rows, unreadable = self._read(transaction, [*marks.values(), *unmarked])
+            hidden = _hidden_rows(transaction, selections, rows)
+            readable = [mark for mark in (*marks.values(), *unmarked) if mark.entity not in unreadable]
+            gone = self._deleted(transaction, readable)
+
+        def read_stored(members: Collection[str]) -> tuple[list[Row], list[Row]]:
+            known, produced = within_schema(selections, rows, members) if members else (selections, rows)
+            # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
+            return produced, [row for each in known for row in each.without(gone).stored(self.stored)]
+
+        try:
+            rows, stored = read_stored(self.members)
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.NOT_FOUND:
+                raise
+            rows, stored = read_stored(self.stored.members())
+        wanted = merged(rows)
+        managed = self.managed(row for row in stored if row not in hidden)
+        found = differences(wanted.rows, [*managed, *self.managed(self._rows_of_deleted(gone), are_deleted=True)])
+        if not compares_all:  # a repair looks for missing rows itself
+            wanted = wanted._replace(faults=[*wanted.faults, *self._bans_of_missing_rows(found, gone)])
+        # An attribute whose value is unknown stays as it is.
+        unknown = {row[:6] for row in wanted.faults if not row[3]}
+        return _Findings(marks, gone, wanted, [each for each in found if each[:6] not in unknown], unreadable, hidden)
+
+    def _bans_of_missing_rows(self, found: Iterable[Difference], gone: Collection[str]) -> list[Row]:
+        """Return a fault for each ban that would go with a row whose deletion is unrecorded, while its grants stay."""
+        removals = [each for each in found if each.wanted is None and not (each.entity in gone or each.subject in gone)]
+        missing = unrecorded_deletions(self.database, removals) if removals else ()
+        if not missing:
+            return []
+        bans, mixed = self.stored.bans()
+        lifted = [(each, name) for each, name in missing if each.is_of(bans) or each.is_of(mixed)]
+        harmless = {*members_of(self.database.declarations.values()), *bans}
+        left = self.managed(self._rows_of_deleted({name for _, name in lifted}), are_deleted=True)
+        grants = [row for row in left if f"{row[0]}.{row[2]}" not in harmless]
+        named = {f"{kind}:{name}" for row in grants for kind, name in (row[:2], row[3:5])}
+        return [(*each[:6], _UNRECORDED.format(name)) for each, name in lifted if name in named]
 
     def _marks_of_refused(
         self,

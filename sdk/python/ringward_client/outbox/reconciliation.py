@@ -16,15 +16,15 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import chain
+from itertools import chain, groupby
 from typing import NamedTuple
 
-from ..declarations import Declaration, InvalidDeclaration
+from ..declarations import Declaration, InvalidDeclaration, members_of
 from ..rows import Comparison, Difference, Row, StoredRows, comparison
 from .delivery import BatchResult, Delivery
-from .missing_rows import bans_of_missing_subjects, entities_of, missing_entities, undeclared_rows
+from .missing_rows import with_foreign_keys
 from .resolution import resolve
-from .selections import Selection, existing
+from .selections import Selection, existing, without_rows
 from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
 from .watches import comparison_marks
 
@@ -102,7 +102,7 @@ class _Changes:
         self, only: Callable[[Difference], bool] | None = None, *, is_dry: bool = False
     ) -> Iterator[BatchResult]:
         """Compare the entities again, as ``Delivery.deliver_batch`` does."""
-        differing = entities_of(filter(only, self.candidates))
+        differing = _entities_of(filter(only, self.candidates))
         others = (each for each in differing if each not in self.deleted and each not in self.foreign)
         return self.delivery.deliver_waiting(
             chain(sorted(self.deleted), others), wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=is_dry, only=only
@@ -224,16 +224,31 @@ def compare(
 
 def _changes(delivery: Delivery, candidates: Comparison, *, shard: bool) -> _Changes:
     """Add to the candidates what follows from missing rows."""
-    missing = missing_entities(delivery, candidates)
-    bans = bans_of_missing_subjects(delivery, candidates)
-    subjects = {each.subject for each in bans}
+    denying = {*chain(*delivery.stored.bans())} if candidates.deletions else set()
+    lifted = (each for each in candidates if each.wanted is None and each.is_of(denying))
+    referring = with_foreign_keys(delivery.database, lifted if denying else ())
+    with delivery.database.transaction(is_snapshot=True) as transaction:
+        missing = without_rows(delivery.database, transaction, _entities_of(candidates))
+        subjects = without_rows(delivery.database, transaction, {each.subject for each in referring})
     if not shard:
         return _Changes(delivery, candidates, deleted=missing | subjects)
-    kept = undeclared_rows(delivery, subjects, wait_s=_WAIT_FOR_LEASE_S)
-    named = {name for each in kept for name in (each.entity, each.subject)}
+    kept = _undeclared_rows(delivery, subjects)
+    named = subjects & {name for each in kept for name in (each.entity, each.subject)}
     reason = "its subject has no row here, and has relationships that are not declared"
-    doubtful = {each: reason for each in bans if each.subject in named}
+    doubtful = {each: reason for each in referring if each.subject in named}
     return _Changes(delivery, candidates, foreign=missing, doubtful_bans=doubtful)
+
+
+def _undeclared_rows(delivery: Delivery, missing: Iterable[str]) -> set[Difference]:
+    """Return what a repair of entities without rows deletes besides the declared, unless a mark accounts for it."""
+    declared = members_of(delivery.database.declarations.values())
+    results = delivery.deliver_waiting(sorted(missing), wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=True)
+    return {each for result in results for each in result.unmarked_differences() if not each.is_of(declared)}
+
+
+def _entities_of(found: Iterable[Difference]) -> Iterator[str]:
+    """Yield each entity of some differences once. They must be in order of entity."""
+    return (entity for entity, _ in groupby(each.entity for each in found))
 
 
 def _dry_run(changes: _Changes) -> Iterator[BatchResult]:
@@ -277,7 +292,11 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
             yield BatchResult(busy, refused={each.entity: why for each, why in rejected.items()})
             return
     if may_lift and not busy:
-        yield from step(changes.deliver(lambda each: each.is_removal and each.is_of(mixed)))
+        # Only the last step sees that an entity's new link is refused, and so keeps its old one.
+        unsure = {each.entity for each in rejected}
+        yield from step(
+            changes.deliver(lambda each: each.is_removal and each.is_of(mixed) and each.entity not in unsure)
+        )
     # A busy entity may still lack a ban, or have a grant that a lifted ban would put into effect.
     if may_lift and busy:
         yield BatchResult(busy)
@@ -299,7 +318,7 @@ def _too_many_deletions(changes: _Changes, options: RepairOptions) -> str:
     excess = partial(
         _exceeded_limit,
         changes.candidates,
-        undeclared=len(undeclared_rows(changes.delivery, changes.deleted, wait_s=_WAIT_FOR_LEASE_S)),
+        undeclared=len(_undeclared_rows(changes.delivery, changes.deleted)),
         max_deletions=options.max_deletions,
         allow_mass_deletion=options.allow_mass_deletion,
     )
@@ -339,7 +358,7 @@ def _changed_meanwhile(delivery: Delivery, candidates: Comparison) -> set[str]:
     Each is compared again. It qualifies if it has a mark, or if its extra rows have gone meanwhile.
     """
     changed: set[str] = set()
-    for batch in batches(entities_of(each for each in candidates if each.wanted is None)):
+    for batch in batches(_entities_of(each for each in candidates if each.wanted is None)):
         changed.update(batch)
         for result in delivery.deliver_waiting(batch, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=True):
             unmarked = {each.entity for each in result.differences if each.wanted is None} - {*result.marked}

@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import date
 from decimal import Decimal
 from enum import Enum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from ..declarations import Declaration, Source
@@ -70,18 +70,18 @@ class Selection(NamedTuple):
             yield from ((row, source.undecided) for row in self._replace(declaration=whole).wanted(transaction))
 
     def stored(self, stored: StoredRows) -> Iterator[Row]:
-        """Yield the rows that Ringward has."""
+        """Yield the rows that Ringward has. Raises CallFailed, with NOT_FOUND if a rename has dropped a name."""
         # In a filter, an empty list of ids would match all entities.
         if self.ids is not None and not self.ids:
             return
         declaration = self.declaration
-        where = {"entity": {"type": declaration.type, "ids": [*(self.ids or ())]}}
+        where: dict[str, Any] = {"entity": {"type": declaration.type, "ids": [*(self.ids or ())]}}
         if self.subjects:
             where["subject"] = {"type": declaration.sources[0].subject_type, "ids": [*self.subjects]}
         relations = declaration.relations
         if self.subjects and len(relations) > 1:
             # A subject has few relationships with an entity, so one call for all relations is cheapest.
-            yield from (row for row in stored.relationships(**where) if row[2] in relations)
+            yield from stored.relationships(**where, relations=relations)
         else:
             for relation in relations:
                 yield from stored.relationships(**where, relation=relation)
@@ -104,6 +104,25 @@ def selections_of(database: Database, transaction: Transaction, marks: Collectio
         watch = watches[version]
         for part in batches(sorted(pairs)):
             yield from _scoped(transaction, database.declarations[watch.type], watch, part)
+
+
+def within_schema(
+    selections: Iterable[Selection], wanted: Iterable[Row], members: Collection[str]
+) -> tuple[list[Selection], list[Row]]:
+    """Return the selections and their wanted rows, with a fault in place of each source that is not among ``members``.
+
+    After a rename, such a name has no rows, so a revocation would look delivered.
+    """
+    rows = [row for row in wanted if f"{row[0]}.{row[2].removeprefix(FAULT)}" in members]
+    readable = []
+    for selection in selections:
+        kind, _, _, sources = selection.declaration
+        if known := [each for each in sources if f"{kind}.{each.name}" in members]:
+            readable.append(selection._replace(declaration=selection.declaration._replace(sources=known)))
+        for source in (each for each in sources if f"{kind}.{each.name}" not in members):
+            fault = FAULT + source.name, source.subject_type, "", "", f"the schema has no {kind}.{source.name}"
+            rows += ((kind, each, *fault) for each in selection.ids or ())
+    return readable, rows
 
 
 def existing(transaction: Transaction, declaration: Declaration, ids: Collection[str]) -> set[str]:

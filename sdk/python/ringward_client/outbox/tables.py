@@ -22,7 +22,7 @@ from typing import Any, NamedTuple, Protocol
 
 from ..declarations import Declaration, InvalidDeclaration, Source
 from .receipts import Receipt
-from .watches import ALL, Watch, parts_of
+from .watches import ALL, UNPLACED, Watch, parts_of
 
 DIALECTS = ("postgresql", "sqlite")
 
@@ -227,6 +227,19 @@ def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, M
     return {row[0]: _mark(row[1:], transaction.tenant) for row in rows}
 
 
+def awaited_deletions(transaction: Transaction, entities: Iterable[str]) -> set[str]:
+    """Return those of the entities whose deletion is marked, and has not been refused."""
+    names = {
+        name: each
+        for each in entities
+        for name in (qualified(each, transaction.tenant), each.replace(":", f"/{UNPLACED}:", 1))
+    }
+    statement = "SELECT entity FROM ringward_outbox WHERE is_deleted AND due_at = 0 AND entity IN ({})"
+    return {
+        names[name] for part in batches(names) for (name,) in transaction.execute(statement.format(places(part)), part)
+    }
+
+
 def take_marks(transaction: Transaction, entities: Collection[str]) -> list[Mark]:
     """Delete and return the marks of up to ``BATCH_SIZE`` entities."""
     statement = f"DELETE FROM ringward_outbox WHERE entity IN ({places(entities)}) RETURNING {MARK_COLUMNS}"  # noqa: S608
@@ -244,9 +257,10 @@ def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> 
     """Return the entities of the oldest marks that are due and not being delivered."""
     # The marks of a type begin with ``type:``, or with ``type/`` if they are unresolved.
     others = " AND substr(entity, 1, ?) NOT IN (?, ?)" * len(except_types)
+    # NOT EXISTS would become a join, which reads all leases for each mark if the statistics are of empty tables.
     rows = transaction.execute(
-        "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ? AND NOT EXISTS"  # noqa: S608 - constants
-        f" (SELECT 1 FROM ringward_leases WHERE entity = mark.entity AND ends_at > ?){others}"
+        "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ?"  # noqa: S608 - constants
+        f" AND coalesce((SELECT ends_at FROM ringward_leases WHERE entity = mark.entity), 0) <= ?{others}"
         f" ORDER BY id LIMIT {BATCH_SIZE}",
         [time.time()] * 2 + [each for kind in except_types for each in (len(kind) + 1, f"{kind}:", f"{kind}/")],
     )

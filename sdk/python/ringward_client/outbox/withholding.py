@@ -2,7 +2,8 @@
 
 An entity may lack a ban if Ringward refuses a row that can deny access, or if the meaning of a row is unknown. Its
 revocations and its other bans are still written. So are its rows that can both deny and allow, such as the link to a
-folder that has bans: withholding one of those could lift a ban that is known.
+folder that has bans: withholding one of those could lift a ban that is known. But if such a link is itself refused,
+the entity keeps its other links. It may have moved, and would otherwise be under the bans of neither folder.
 
 The changes of an entity normally share one transaction, so that none is applied if one is refused. Only then does
 the schema matter, and the changes are made in two steps: those that may restrict, and then the rest.
@@ -13,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
+from ..declarations import field_values
 from ..periods import RowPeriod
 from ..rows import Difference, Row, StoredRows
 
@@ -51,14 +53,29 @@ def write_or_withhold(
         # The row whose meaning is unknown may be the very ban that seems to be gone.
         return None if change.subject_type and (*change[:2], *change[3:5]) in doubted else change
 
-    parts = {each: first_step(each) for each in rest}
+    is_link = _link_test(stored, mixed)
+    unlinking = {each for each in rest if each.wanted is None and is_link(each) and first_step(each)}
+    parts = {each: None if each in unlinking else first_step(each) for each in rest}
     refused = dict(repair([*filter(None, parts.values())]))
     # An unknown value is harmless if its attribute can deny nothing.
     held = {row[:2] for row in faults if row[3] or f"{row[0]}.{row[2]}" not in granting}
     held |= {each[:2] for each in refused if not (each.is_removal or each.is_of(granting))}
-    allowing = [each for each, part in parts.items() if part != each]
-    refused |= repair([each for each in allowing if each[:2] not in held])
-    return Unwritten(refused, [each for each in allowing if each[:2] in held])
+    unlinked = {row[:2] for row in faults if is_link(row)} | {each[:2] for each in refused if is_link(each)}
+    is_withheld = {
+        each: each[:2] in (unlinked if each in unlinking else held) for each, part in parts.items() if part != each
+    }
+    refused |= repair([each for each in is_withheld if not is_withheld[each]])
+    return Unwritten(refused, [each for each in is_withheld if is_withheld[each]])
+
+
+def _link_test(stored: StoredRows, mixed: Collection[str]) -> Callable[[Row | Difference], bool]:
+    """Return a test for the links among the rows of some members: usersets, and the rows that an arrow follows."""
+    followed = {
+        f"{kind}.{arrow.relation}"
+        for kind, definition in (stored.schema().entity_definitions.items() if mixed else ())
+        for arrow in field_values([*definition.permissions.values()], "tupleSet")
+    }
+    return lambda row: f"{row[0]}.{row[2]}" in mixed and (bool(row[5]) or f"{row[0]}.{row[2]}" in followed)
 
 
 def _restricting_part(change: Difference, *, is_ban: bool) -> Difference | None:

@@ -14,9 +14,8 @@ from ringward.schema.compiler import compile_schema
 from ringward.sdk.declarations import InvalidDeclaration
 from ringward.sdk.operations import Scope
 from ringward.sdk.outbox.delivery import Delivery, marks_of_refused
-from ringward.sdk.outbox.selections import Selection, without_rows
-from ringward.sdk.outbox.tables import Mark, Transaction, batches
-from ringward.sdk.outbox.wanted import FAULT
+from ringward.sdk.outbox.selections import without_rows
+from ringward.sdk.outbox.tables import Mark, batches
 from ringward.sdk.rows import Difference, Row, StoredRows
 from ringward.tools.client.connection import DEPTH, NodeClient
 from ringward.tools.sync.database import SyncDatabase
@@ -25,14 +24,9 @@ from ringward.tools.transfer.reconcile.templates import declared_by, split_templ
 
 @dataclass
 class SyncDelivery(Delivery):
-    """The ``Delivery`` of a file.
-
-    Attributes:
-        members: The relations and attributes that the tenant's schema has; empty if that is not known.
-    """
+    """The ``Delivery`` of a file."""
 
     database: SyncDatabase
-    members: Collection[str] = ()
 
     def verify(self) -> None:
         """Raise InvalidDeclaration unless the tenant's schema admits each template."""
@@ -68,27 +62,6 @@ class SyncDelivery(Delivery):
                     elif are_deleted:
                         undecided.append(row)
             yield from self._of_missing_rows(undecided) if undecided else ()
-
-    def _read(
-        self, transaction: Transaction, marks: Collection[Mark]
-    ) -> tuple[list[Selection], list[Row], dict[str, str]]:
-        """Return what ``Delivery`` does, but with a fault for each source whose name the schema lacks.
-
-        After a rename, that name has no rows, so a revocation would look delivered.
-        """
-        selections, rows, refused = super()._read(transaction, marks)
-        if not self.members:
-            return selections, rows, refused
-        rows = [row for row in rows if f"{row[0]}.{row[2].removeprefix(FAULT)}" in self.members]
-        readable = []
-        for selection in selections:
-            kind, _, _, sources = selection.declaration
-            if known := [each for each in sources if f"{kind}.{each.name}" in self.members]:
-                readable.append(selection._replace(declaration=selection.declaration._replace(sources=known)))
-            for source in (each for each in sources if f"{kind}.{each.name}" not in self.members):
-                fault = FAULT + source.name, source.subject_type, "", "", f"the schema has no {kind}.{source.name}"
-                rows += ((kind, each, *fault) for each in selection.ids or ())
-        return readable, rows, refused
 
     def _coverage(self, row: Row) -> tuple[bool, bool]:
         """Return whether a template can produce a row, and whether one is responsible for it, as in ``reconcile``."""

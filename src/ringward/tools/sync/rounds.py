@@ -14,7 +14,7 @@ import grpc
 
 from ringward.api.rpc.tenancy import check_tenant_id
 from ringward.model.errors import InvalidRequest
-from ringward.sdk.declarations import Declaration
+from ringward.sdk.declarations import Declaration, members_of
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
 from ringward.sdk.outbox.leases import Heartbeat
@@ -149,8 +149,7 @@ class SyncTarget:
     def _members_of(self, delivery: SyncDelivery) -> Collection[str]:
         """Return the members of the tenant's schema. Only a fresh schema is a reason to refuse a row."""
         read_at, members = self._members.get(delivery.database.tenant, (-inf, ()))
-        declarations = delivery.database.declarations.items()
-        needed = (f"{kind}.{source.name}" for kind, each in declarations for source in each.sources)
+        needed = members_of(delivery.database.declarations.values())
         if time.monotonic() > read_at + _SCHEMA_AGE_S or any(each not in members for each in needed):
             members = delivery.stored.members()
             self._members[delivery.database.tenant] = time.monotonic(), members
