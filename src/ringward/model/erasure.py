@@ -235,7 +235,7 @@ class SubjectMentions:
     Args:
         owns_values: Also count a value that equals the id, unless that is a number or very short, and a word that
             equals a distinctive id.
-        owns_caller: Also count a caller whose name is the id.
+        owns_caller: Also count a caller whose name is the id, even if that would not count as a word in text.
 
     Attributes:
         needle: Lower-case ASCII that every mention and every similar text contains, also in JSON. It may be empty.
@@ -364,7 +364,7 @@ class SubjectMentions:
         return value
 
     def _redact_caller(self, caller: str, marker: str) -> str:
-        return marker if caller == str(self.subject) or (self._owns_caller and caller == self.subject.id) else caller
+        return marker if self._owns_caller and caller == self.subject.id else self._redact_words(caller, marker)
 
     def _redact_words(self, text: str, marker: str) -> str:
         pattern = self._in_prose if _IS_PROSE.search(text) else self._in_reference

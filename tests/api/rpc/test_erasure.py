@@ -306,6 +306,24 @@ async def test_a_repeat_finishes_an_erasure_that_failed_after_the_deletion(any_s
         assert not (await erase(client)).found
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("id_", "caller"), [(ZOE, "(erased)"), ("admin", "admin")])
+async def test_the_name_of_a_key_is_erased_if_it_is_a_distinctive_id(any_store, tmp_path, id_, caller):
+    file = KeyFileSettings(tmp_path / "keys.yaml")
+    file.path.write_text(json.dumps([{"name": id_, "key": "k" * 20, "roles": ["admin"], "tenants": ["*"]}]))
+    log = DecisionLogSettings(path=tmp_path / "log.jsonl", sample_allowed=1)
+    async with node_with(any_store, auth=PresharedSettings((), file), decisions=log) as (_, channel):
+        client = Client(channel, authorization="Bearer " + "k" * 20)
+        await client.write_schema(SCHEMA)
+        await client.write("doc:1#viewer@user:ann", f"doc:1#viewer@user:{id_}")
+        await client.write(attributes=["user:ann$level|integer:1"])
+        assert await client.can("doc:1#view@user:ann")
+        await erase(client, id_)
+        history = await client.call("Insight.History", insight_pb2.HistoryRequest(tenant_id=TENANT))
+    assert [entry.author.caller for entry in history.entries] == [caller] * 4
+    assert json.loads(log.path.read_text())["caller"]["key_id"] == caller.replace("(erased)", "?")
+
+
 def test_only_the_subject_of_a_token_is_a_person(tmp_path):
     file = KeyFileSettings(tmp_path / "keys.yaml")
     file.path.write_text(json.dumps([{"name": "admin", "key": "k" * 20, "roles": ["admin"], "tenants": ["*"]}]))
