@@ -81,6 +81,9 @@ WRONG_LOGIN = r"authentication failed|no such user|Wrong password|[Tt]enant(/| o
 
 # The SQLSTATEs for a start-up option that is unsupported, has an invalid value, is unknown, or cannot be changed.
 _INVALID_OPTION = ("0A", "22", "42", "55P02")
+# The SQLSTATEs of the triggers that `migrate down` restores (migrations 12 and 14). Their messages call the node too
+# old, so they are not passed on.
+_FENCES = ("RW002", "RW003")
 _POOLER_FULL = re.compile(r"no more connections allowed|client connections exceeded")
 
 _REFUSED_OPTION = "refuses an option in its URI"
@@ -213,6 +216,8 @@ def _store_error(error: BaseException, *, place: str, code: ErrorCode) -> Storag
         return Unavailable(f"the store {place} needs a valid password, which the node does not have now", code)
     if isinstance(error, LoginFailed):
         return StorageFailed(f"the store {place} {error.predicate}", code)
+    if getattr(error, "sqlstate", None) in _FENCES:
+        return StorageFailed(f"the store {place} has tables of an earlier version; run `ringward migrate up`", code)
     cause = cause_of(error)
     if failure := _failure(error, cause):
         return StorageFailed(f"the store {place} {failure} ({cause})", code)
