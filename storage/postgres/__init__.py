@@ -18,7 +18,7 @@ also returns the horizon and its own snapshot, the *view*. Advisory locks let on
     admin/, migrations/     checks at start-up, migrations and repair
     snapshots.py, horizon.py, position.py    snapshots, and SQL for the state of the server
     epochs.py, sequences.py, truncation.py   notice what a restore, logical replication or a TRUNCATE has done
-    rename_log.py, entry_trigger.py          SQL for the steps of renames, and for the trigger on ``tuples``
+    rename_log.py, history_triggers.py       SQL for the steps of renames, and for the triggers of entries in rows
     row_security.py                          keeps row-level security from hiding rows
     sizes.py                                 measures the tables and estimates their rows, for metrics
     settings.py, errors.py                   settings, and the translation of the driver's errors

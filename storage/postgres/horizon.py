@@ -1,7 +1,7 @@
 """Provides SQL for the one row of ``ringward.horizon``, and for the server's timeline.
 
 The columns are named by position, since two of them have other names in a database to which a release up to 0.9.0 has
-written a timed relationship (migration 5).
+written a timed relationship (migration 5), and in one that was upgraded from such a release (migration 15).
 """
 
 HORIZON = "ringward.horizon AS horizon (only_row, snapshot, writer_started, id_offset, mark)"

@@ -4,6 +4,7 @@ import asyncio
 import json
 import time
 from contextlib import ExitStack
+from functools import partial
 from shlex import split
 
 import asyncpg
@@ -11,7 +12,7 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
-from tests.support.eventually import wait_until
+from tests.support.eventually import eventually, wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, read_until, started
 from tests.support.releases import NEWEST, program_of
@@ -22,6 +23,11 @@ pytestmark = pytest.mark.slow
 SERVE = "serve --grpc-port=0 --http-enabled=false --server-host=127.0.0.1 --log-level=error"
 TABLES = ("tuples", "attributes", "schedule", "transactions", "deletions_of_tenants", "history")
 ANN, BEN, CY, EVE = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "cy", "eve"))
+COLLECT = [f"--database-garbage-collection-{option}" for option in ("enabled=true", "interval=1s", "window=1s")]
+STEP_15 = "ringward.storage.postgres.migrations.versions.0015_writes"
+OWNED = "entity user {} entity doc { relation owner @user }"
+FILTER = "filter doc#owner@user:cy --column owner"
+CORRECTED = "owner in [cy] and not id in [2]\n"
 
 
 class Site:
@@ -31,9 +37,9 @@ class Site:
         self._stack, self._home, self.uri = stack, home, uri
         self._addresses = {}
 
-    def start(self, name):
+    def start(self, name, *options):
         code = program_of(NEWEST) if name == "old" else RINGWARD
-        node = started(*split(SERVE), f"--database-uri={self.uri}", home=self._home, code=code)
+        node = started(*split(SERVE), *options, f"--database-uri={self.uri}", home=self._home, code=code)
         self._addresses[name] = read_until(self._stack.enter_context(node), "gRPC").split()[1]
 
     def run(self, name, command, *, code=0):
@@ -166,6 +172,32 @@ def test_the_past_is_right_there(site):
     site.run("old", f"check doc:1#view@user:cy --as-of {token}", code=1)
     site.run("new", "erase user:ben --yes")
     assert site.run("old", f"data read doc:1 --as-of {token}") == site.run("new", f"data read doc:1 --as-of {token}")
+
+
+def end_first_times(site):
+    """Let a new node write the database's first temporary relationship, and collect it after its end."""
+    site.write_schema("new", OWNED)
+    end = time.strftime("%FT%TZ", time.gmtime(time.time() + 2))
+    site.run("new", f"data write doc:2#owner@user:cy --until {end}")
+    site.start("collector", *COLLECT)
+    asyncio.run(eventually(partial(asyncio.to_thread, site.sql, "SELECT count(*) = 0 FROM ringward.schedule")))
+
+
+def test_its_list_filters_know_of_an_end_whose_rows_were_collected(site):
+    site.write_schema("new", NEW)
+    end_first_times(site)
+    assert site.run("old", FILTER) == site.run("new", FILTER) == CORRECTED
+
+
+def test_its_list_filters_know_of_such_an_end_after_a_rollback_that_fails_late(database, tmp_path, monkeypatch):
+    with ExitStack() as stack:
+        site = Site(stack, tmp_path, database)
+        site.start("new")
+        end_first_times(site)
+        monkeypatch.setattr(f"{STEP_15}.CLEAN_UP", ["SELECT 1 / 0"])
+        assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 1
+        site.start("old")
+        assert site.run("old", FILTER) == CORRECTED
 
 
 def test_it_lists_the_same_history_after_a_rollback(site):

@@ -127,6 +127,8 @@ class Migrations:
         removed: list[MigrationStep] = []
         with _report_committed(removed, "reverted"):
             async with self._turn():
+                if target < readiness.WRITES_STEP <= await self._read(self._current):
+                    await self._run_each([_writes.CLOSE_FENCE])
                 while steps := await self._run(downgrade):
                     removed += steps
                     if steps[-1].number == readiness.WRITES_STEP:
@@ -180,7 +182,7 @@ class Migrations:
             await self._run_each(_writes.COLUMNS)
             for index in _writes.INDEXES:
                 await self._build(index)
-            await self._run_each(_writes.FENCES)
+            await self._run_each([_writes.CLOSE_FENCE, *_writes.FENCES])
             return await self._run(partial(self._upgrade, before=step - 1, goal=step))
 
     async def _build(self, index: ConcurrentIndex) -> None:

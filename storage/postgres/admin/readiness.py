@@ -17,8 +17,8 @@ import structlog
 
 from ringward.model.backoff import Backoff
 from ringward.model.errors import AuthzError, ErrorCode, Misconfigured, StorageFailed, Unavailable
-from ringward.storage.postgres.entry_trigger import LACKS_ENTRY_TRIGGER
 from ringward.storage.postgres.errors import DRIVER_ERRORS, LoginFailed, cause_of, translated
+from ringward.storage.postgres.history_triggers import LACKING_HISTORY_TRIGGERS
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.pools import Pools
@@ -88,30 +88,32 @@ async def ensure_ready(fetch: Fetch, *, min_step: int | None = None) -> None:
         min_step: The migration that the caller needs, if not the newest.
     """
     await _ensure_server(fetch)
-    step = await current_step(fetch)
-    _ensure_tables(step, min_step)
+    _ensure_tables(await current_step(fetch), min_step)
     (unsafe,) = await fetch(_UNSAFE_SETTINGS)
     for setting, risk in _RISKS.items():
         if unsafe[setting]:
             log.warning("a setting of the database is unsafe", setting=setting, reason=risk)
     if unsafe["encoding"] not in ("UTF8", "SQL_ASCII"):  # both keep the bytes of UTF-8, and so their order
         log.warning("ids beyond ASCII need a database with the encoding UTF8", encoding=unsafe["encoding"])
-    if step >= WRITES_STEP and (await fetch(LACKS_ENTRY_TRIGGER))[0][0]:
+    if tables := await lacking_history_triggers(fetch):
         log.warning(
-            "the history loses the grants of deleted relationships, since the trigger entries is missing or was"
-            " disabled; run `ringward repair datastore` as the owner of the tables"
+            "a trigger for the history is missing or was disabled, so the history can get gaps that an undo does not"
+            " notice; run `ringward repair datastore` as the owner of the tables",
+            tables=tables,
         )
     await _ensure_counter(fetch)
     await ensure_sequences(fetch)
 
 
 async def ensure_ready_to_migrate(settings: PostgresSettings) -> None:
-    """Raise as the store would when it opens, except for the version of the tables, which must exist."""
+    """Raise as the store would when it opens, but accept tables of an earlier version. They must exist."""
     pools = await Pools.open(settings)
     try:
         fetch = pools.writer.fetch
         await _ensure_server(fetch)
-        if await current_step(fetch) >= COUNTER_STEP:
+        step = await current_step(fetch)
+        _ensure_tables(step, min_step=1)
+        if step >= COUNTER_STEP:
             await _ensure_counter(fetch)
         await ensure_sequences(fetch)
         await ensure_replica_shows_all_rows(pools)
@@ -162,6 +164,13 @@ def ensure_counter(*, next_id: int, newest_id: int) -> None:
 async def has_current_tables(fetch: Fetch) -> bool:
     """Return whether the tables are of this version, so that there is nothing to migrate."""
     return await current_step(fetch) == max(step_files())
+
+
+async def lacking_history_triggers(fetch: Fetch) -> Sequence[str]:
+    """Return the tables that lack their trigger of ``history_triggers.py``; none before the migration that adds it."""
+    if await current_step(fetch) < WRITES_STEP:
+        return []
+    return [table for (table,) in await fetch(LACKING_HISTORY_TRIGGERS)]
 
 
 async def current_step(fetch: Fetch) -> int:

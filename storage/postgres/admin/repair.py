@@ -34,14 +34,14 @@ from ringward.storage.postgres.admin.readiness import (
     COUNTER,
     COUNTER_STEP,
     NEWER_TABLES,
-    WRITES_STEP,
     current_step,
+    lacking_history_triggers,
     migration_advice,
     open_connection,
     step_files,
 )
-from ringward.storage.postgres.entry_trigger import ADD_ENTRY_TRIGGER, LACKS_ENTRY_TRIGGER
 from ringward.storage.postgres.errors import DRIVER_ERRORS, translated
+from ringward.storage.postgres.history_triggers import ADD_HISTORY_TRIGGER
 from ringward.storage.postgres.horizon import HORIZON, TIMELINE
 from ringward.storage.postgres.pool.connection import PooledConnection
 from ringward.storage.postgres.pool.sessions import MAINTENANCE
@@ -241,7 +241,7 @@ class Repair:
                 return {}
             lacking = {
                 "TRUNCATE": [name for (name,) in await connection.fetch(LACKING_TRIGGERS)],
-                "the history": ["ringward.tuples"] if await _lacks_entry_trigger(connection) else [],
+                "the history": await lacking_history_triggers(connection.fetch),
             }
         return {purpose: tables for purpose, tables in lacking.items() if tables}
 
@@ -253,9 +253,9 @@ class Repair:
         async with self._connection() as connection:
             _ensure_primary(connection)
             await _change_triggers(connection, ADD_TRIGGERS)
-            with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
-                if await _lacks_entry_trigger(connection):
-                    await _change_triggers(connection, ADD_ENTRY_TRIGGER)
+            for table in await lacking_history_triggers(connection.fetch):
+                with suppress(asyncpg.InsufficientPrivilegeError):  # the result names those tables
+                    await _change_triggers(connection, ADD_HISTORY_TRIGGER[table])
         lacking = await self.lacking_triggers()
         return [*dict.fromkeys(table for tables in lacking.values() for table in tables)]
 
@@ -355,10 +355,6 @@ class Repair:
             raise translated(error, place="PostgreSQL", code=ErrorCode.DATASTORE) from error
         finally:
             connection.terminate()
-
-
-async def _lacks_entry_trigger(connection: PooledConnection) -> bool:
-    return await current_step(connection.fetch) >= WRITES_STEP and await connection.fetchval(LACKS_ENTRY_TRIGGER)
 
 
 async def _change_triggers(connection: PooledConnection, statement: str) -> None:

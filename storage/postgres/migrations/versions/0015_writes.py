@@ -10,15 +10,19 @@ They fail instead, as do its undos and erasures, since the column ``is_deletion`
 earlier releases don't look at the version, and would add the fences again. They fail since the function that the lease
 fence borrows gets another name too.
 
+The list filters of 0.9.0 look for ended relationships in the history only if the fence of step 5 is closed, that is, if
+two columns of ``horizon`` are renamed. No write closes it after this step. So ``CLOSE_FENCE`` does, whenever 0.9.0 can
+meet the tables: before an upgrade of tables that are in use, and before the way back.
+
 Checks must not wait for this step. So on tables that are in use, ``admin/migrating.py`` applies it in parts:
 
 1. ``COLUMNS``, each in its own transaction. One that locked two tables would starve or deadlock with head reads.
 2. ``INDEXES``, concurrently.
-3. ``FENCES``, each in its own transaction.
+3. ``CLOSE_FENCE`` and ``FENCES``, each in its own transaction.
 4. ``upgrade``, with the change of the version. It skips what the other parts have done, and then stops only writes.
 
-Every part can be repeated, and 0.9.0 runs and starts until the last has committed. The way back is ``downgrade`` with
-the change of the version, and then ``CLEAN_UP``, each in its own transaction.
+Every part can be repeated, and 0.9.0 runs and starts until the last has committed. The way back is ``CLOSE_FENCE``,
+``downgrade`` with the change of the version, and then ``CLEAN_UP``, each in its own transaction.
 """
 # ruff: noqa: SLF001 - this step replaces and restores the SQL of earlier ones
 
@@ -30,7 +34,7 @@ from importlib import import_module
 from alembic import op
 
 from ringward.storage.postgres.admin.indexes import ConcurrentIndex
-from ringward.storage.postgres.entry_trigger import ADD_ENTRY_TRIGGER
+from ringward.storage.postgres.history_triggers import ADD_HISTORY_TRIGGER
 from ringward.storage.postgres.horizon import SNAPSHOT_COLUMN
 from ringward.storage.postgres.migrations.write_function import LOCK, RELEASE_ENTRY, WRITE
 from ringward.storage.postgres.truncation import RETRY_WHILE_LOCKED
@@ -93,6 +97,13 @@ INDEXES = (
     ConcurrentIndex("transactions", "by_attempt", "(attempt) WHERE attempt IS NOT NULL", is_unique=True),
     ConcurrentIndex("history", "with_times", f"(tenant, entity_type, entity_id, changed_at, id) WHERE {_HAS_TIMES}"),
 )
+_RENAME_HORIZON = """
+ALTER TABLE ringward.horizon RENAME {old}snapshot TO {new}snapshot;
+ALTER TABLE ringward.horizon RENAME {old}id_offset TO {new}id_offset
+"""
+CLOSE_FENCE = _alone(
+    "horizon", _RENAME_HORIZON.format(old="", new="fenced_"), if_needed=f"({SNAPSHOT_COLUMN}) = 'snapshot'"
+)
 FENCES = tuple(
     _alone(
         table,
@@ -113,12 +124,12 @@ CLEAN_UP = (
         f"""{_HISTORY_TRIGGER.format("")};
         ALTER TABLE ringward.transactions DROP attempt, DROP only_adds, DROP deleted_items""",
     ),
-    # 0.9.0 tells by the closed fence of step 5 that a database has had times.
+    # An open fence saves 0.9.0 the search of the history. Each write reads ``horizon``, so none runs during the test.
     _alone(
         "horizon",
-        "PERFORM ringward.force_fence()",
-        if_needed=f"""({SNAPSHOT_COLUMN}) = 'snapshot'
-            AND (EXISTS (SELECT FROM ringward.schedule) OR EXISTS (SELECT FROM ringward.history WHERE {_HAS_TIMES}))""",
+        f"""IF NOT EXISTS (SELECT FROM ringward.schedule)
+            AND NOT EXISTS (SELECT FROM ringward.history WHERE {_HAS_TIMES})
+        THEN {_RENAME_HORIZON.format(old="fenced_", new="")}; END IF""",
     ),
     _alone("history", "DROP INDEX ringward.history_with_times"),
 )
@@ -155,21 +166,16 @@ BEGIN
 END $$
 """
 # The entries in rows outlast a TRUNCATE of the history, so its oldest entry no longer tells an undo what is missing.
-# As in step 9, a restore must find all tables empty, and the worker of a subscription receives the publisher's entry.
-_RECORD_TRUNCATION = (
-    f"""
-    CREATE OR REPLACE FUNCTION ringward.record_truncation() RETURNS trigger LANGUAGE plpgsql
-    SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-    BEGIN
-        INSERT INTO ringward.history (changed_at, kind, was_deleted, tenant, {_AUTHOR})
-        SELECT clock_timestamp(), 5, true, '(truncation)', '', '', '' FROM ringward.horizon;
-        RETURN NULL;
-    END $$
-    """,
-    """CREATE TRIGGER truncation AFTER TRUNCATE ON ringward.history
-    WHEN (current_query() IS NOT NULL) EXECUTE FUNCTION ringward.record_truncation()""",
-    "ALTER TABLE ringward.history ENABLE ALWAYS TRIGGER truncation",
-)
+# As in step 9, a restore must find all tables empty.
+_RECORD_TRUNCATION = f"""
+CREATE OR REPLACE FUNCTION ringward.record_truncation() RETURNS trigger LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    INSERT INTO ringward.history (changed_at, kind, was_deleted, tenant, {_AUTHOR})
+    SELECT clock_timestamp(), 5, true, '(truncation)', '', '', '' FROM ringward.horizon;
+    RETURN NULL;
+END $$
+"""
 # 0.9.0 would take the entries that outlasted a TRUNCATE for a complete history.
 _REMOVE_TRUNCATED = """
 DELETE FROM ringward.history AS old USING ringward.history AS mark
@@ -237,8 +243,8 @@ def upgrade() -> None:
         "ALTER TABLE ringward.history RENAME is_deletion TO was_deleted",
         _RAISE_IDS,
         _MOVE_ENTRIES,
-        ADD_ENTRY_TRIGGER,
-        *_RECORD_TRUNCATION,
+        _RECORD_TRUNCATION,
+        *ADD_HISTORY_TRIGGER.values(),
         _VIEW,
         LOCK,
         WRITE,

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from ringward.model.errors import StorageFailed, Unavailable
 from ringward.model.history import Author
 from ringward.model.periods import Period
-from ringward.storage.base import Changeset
+from ringward.storage.base import Bundle, Changeset
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.readiness import current_step, open_connection
 from ringward.storage.postgres.admin.repair import Repair
@@ -107,7 +107,7 @@ async def test_the_earlier_steps_and_the_way_back_give_the_objects_of_the_releas
         assert old.wait(timeout=PATIENCE_S) == 0
     released = shape_of(databases.server, empty)
     await migrations(empty).up()
-    upgraded = shape_of(databases.server, empty)
+    upgraded = [line.replace("fenced_", "") for line in shape_of(databases.server, empty)]
     assert numbers(await migrations(empty).down()) == [15]
     reverted = shape_of(databases.server, empty)
     assert [line.replace(f"START WITH {10**15}", "START WITH 1") for line in reverted] == released
@@ -247,6 +247,14 @@ async def test_a_node_cannot_write_after_the_way_back_but_still_reads(database):
         assert (await store.head("t1")).snapshot == written
 
 
+async def test_a_node_that_meets_the_lease_fence_after_the_way_back_is_not_called_too_old(database):
+    async with opened(database) as store, connected(database) as sql:
+        await sql.execute("UPDATE ringward.horizon SET lease_ms = 20, wait_ms = 20")
+        await migrations(database).down()
+        with pytest.raises(StorageFailed, match=r"has tables of an earlier version; run `ringward migrate up`$"):
+            await store.bundles.write("t1", [Bundle("empty", (), ())])
+
+
 async def test_roles_keep_what_they_could_do_and_gain_nothing(empty):
     name = empty.rpartition("/")[2]
     owner, app, auditor, stranger = roles = [f"{role}_{name}" for role in ("owner", "app", "auditor", "stranger")]
@@ -277,12 +285,15 @@ async def test_roles_keep_what_they_could_do_and_gain_nothing(empty):
     assert numbers(await migrations(uris[owner]).down()) == [15]
 
 
-@pytest.mark.parametrize(
-    "damage", ["DROP TRIGGER entries ON ringward.tuples", "ALTER TABLE ringward.tuples DISABLE TRIGGER entries"]
+each_damage = pytest.mark.parametrize(
+    "damage", ["DROP TRIGGER {name} ON ringward.{table}", "ALTER TABLE ringward.{table} DISABLE TRIGGER {name}"]
 )
+
+
+@each_damage
 async def test_the_trigger_for_entries_is_reported_and_restored(database, damage):
     async with connected(database) as sql:
-        await sql.execute(damage)
+        await sql.execute(damage.format(name="entries", table="tuples"))
     with capture_logs() as logs:
         async with opened(database) as store:
             await write_to(store, "t1", [Changeset(tuples(ANN))])
@@ -292,7 +303,21 @@ async def test_the_trigger_for_entries_is_reported_and_restored(database, damage
             await write_to(store, "t1", [Changeset(tuples_deleted=tuples(ANN))])
         async with opened(database) as store:
             assert await changes(store, "t1") == [f"-{ANN}", f"+{ANN}"]
-    assert sum("the trigger entries" in entry["event"] for entry in logs) == 1
+    assert [entry["tables"] for entry in logs if "trigger for the history" in entry["event"]] == [["ringward.tuples"]]
+
+
+@each_damage
+async def test_the_trigger_for_a_truncated_history_is_reported_and_restored(database, databases, damage):
+    intact = shape_of(databases.server, database)
+    async with connected(database) as sql:
+        await sql.execute(damage.format(name="truncation", table="history"))
+    with capture_logs() as logs:
+        async with opened(database):
+            repair = Repair(PostgresSettings(database))
+            assert await repair.lacking_triggers() == {"the history": ["ringward.history"]}
+            assert await repair.add_triggers() == []
+    assert [entry["tables"] for entry in logs if "trigger for the history" in entry["event"]] == [["ringward.history"]]
+    assert shape_of(databases.server, database) == intact
 
 
 async def test_a_repair_leaves_the_tables_of_a_newer_release_alone(database):
