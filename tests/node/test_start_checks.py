@@ -4,6 +4,8 @@ import asyncio
 import socket
 from functools import partial
 
+import aiohttp
+import asyncpg
 import pytest
 
 from ringward.storage.postgres.admin.migrating import Migrations
@@ -85,3 +87,21 @@ def test_a_sound_node_migrates_and_gets_the_ports_that_it_has_tried(migrations, 
     with started("serve", *LOCAL, *ports, *options, f"--database-uri={database}", home=tmp_path) as node:
         assert f":{grpc}" in read_until(node, "gRPC")
     assert pending(migrations) == []
+
+
+@pytest.mark.usefixtures("migrations")
+async def test_a_node_whose_migration_waits_says_so_and_has_the_metrics_of_the_alerts(database, tmp_path):
+    port = free_port()
+    options = (f"--database-uri={database}", "--metrics-enabled", f"--metrics-port={port}")
+    dump = await asyncpg.connect(database)
+    await dump.execute("BEGIN; LOCK ringward.tuples IN ACCESS SHARE MODE")
+    with started("serve", *LOCAL, *options, home=tmp_path) as node:
+        try:
+            read_until(node, "migrating the database", from_stderr=True)
+            async with aiohttp.request("GET", f"http://127.0.0.1:{port}/metrics") as response:
+                lines = (await response.text()).splitlines()
+        finally:
+            await dump.close()
+        read_until(node, "gRPC")
+    assert {"ringward_ready 0.0", 'ringward_standing{standing="opening"} 1.0'} <= set(lines)
+    assert any(line.startswith("process_start_time_seconds ") for line in lines)

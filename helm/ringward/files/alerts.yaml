@@ -402,8 +402,9 @@ groups:
           description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} gets no calls; its health status and its log say why."
           runbook_url: docs/reference/alerts.md#ringwardnodenotready
 
+      # A node whose migration fails never gets as far as exporting `ringward_build_info`.
       - alert: RingwardRestarting
-        expr: changes(process_start_time_seconds[30m]) > 2 and on (namespace, job, instance) ringward_build_info
+        expr: changes(process_start_time_seconds[30m]) > 2 and on (namespace, job, instance) ringward_ready
         labels:
           severity: warning
         annotations:

@@ -124,7 +124,7 @@ async def open_node(settings: NodeSettings, log_tap: LogTap | None = None) -> As
 async def _opened_resources(settings: NodeSettings, log_tap: LogTap | None) -> AsyncIterator[NodeResources]:
     tls = tls_of_listeners(settings)
     health = Health()
-    measured = measurements_of(settings)
+    measured = measurements_of(settings, health)
     export_queues: ExportQueues = {}
     name = new_node_name()
     # Telemetry and the operations port open first, so that a node that waits for its database can be observed. The

@@ -65,14 +65,20 @@ async def profiles_served(settings: NodeSettings) -> AsyncIterator[str]:
         await host.stop(_GRACE_S)
 
 
-def measurements_of(settings: NodeSettings) -> Measurements | None:
-    """Return new measurements, or None if metrics, their export and the console are all off."""
+def measurements_of(settings: NodeSettings, health: Health) -> Measurements | None:
+    """Return new measurements, or None if metrics, their export and the console are all off.
+
+    They have the metrics of the health from the start, so that alerts see a node that waits for a migration.
+    """
     has_console = settings.http is not None and settings.http.console
     if settings.operations is None and settings.telemetry.metrics is None and not has_console:
         return None
+    from ringward.node.metrics.catalogue import declare_health
     from ringward.node.metrics.measurements import Measurements
 
-    return Measurements(is_traced=settings.telemetry.traces is not None)
+    measured = Measurements(is_traced=settings.telemetry.traces is not None)
+    declare_health(measured.metrics, health)
+    return measured
 
 
 @asynccontextmanager

@@ -96,6 +96,7 @@ async def _open_postgres(settings: DatabaseSettings, check_node: _Check | None) 
             await readiness.ensure_ready_to_migrate(postgres)
             if check_node:
                 await check_node()
+            log.info("migrating the database; this waits for dumps and long transactions")
         await migrations_of(settings).up()
     return await PostgresStorage.open(postgres)
 

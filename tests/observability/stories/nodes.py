@@ -68,15 +68,22 @@ NODES = (
     Story(
         "RingwardRestarting",
         "it restarts every five minutes",
-        {PROCESS: "1x5 300x5 600x5 900x5 1200x20", BUILD % "a": "1x60"},
+        {PROCESS: "1x5 300x5 600x5 900x5 1200x20", "ringward_ready{<a>}": "1x60"},
         "26m",
         ('instance="a:9464"',),
     ),
-    Story("RingwardRestarting", "it was upgraded once", {PROCESS: "1x5 300x40", BUILD % "a": "1x60"}, "20m"),
+    Story(
+        "RingwardRestarting",
+        "its migration fails again and again, each time after a minute",
+        {PROCESS: "1 stale 120 stale 240 stale 360", "ringward_ready{<a>}": "0 stale 0 stale 0 stale 0"},
+        "6m",
+        ('instance="a:9464"',),
+    ),
+    Story("RingwardRestarting", "it was upgraded once", {PROCESS: "1x5 300x40", "ringward_ready{<a>}": "1x60"}, "20m"),
     Story(
         "RingwardRestarting",
         "something of others restarts",
-        {PROCESS: "1x5 300x5 600x5 900x5 1200x20", BUILD % "b": "1x60"},
+        {PROCESS: "1x5 300x5 600x5 900x5 1200x20", "ringward_ready{<b>}": "1x60"},
         "26m",
     ),
     Story(

@@ -38,7 +38,7 @@ from ringward.telemetry.metrics import Labels, Metrics, Numbers
 
 
 def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSettings) -> None:
-    """Declare the metrics of all parts that the node has."""
+    """Declare the metrics of all parts that the node has, except those of ``declare_health``."""
     metrics = measured.metrics
     declare_calls(metrics, measured.calls)
     declare_admission(metrics, parts.admission)
@@ -57,7 +57,6 @@ def declare_all(measured: Measurements, parts: MeasuredParts, settings: NodeSett
         declare_lease(metrics, parts.check_stack.heads.lease)
     declare_pacer(metrics, parts.check_stack.tenants.pacer)
     declare_watching(metrics, parts.tails)
-    declare_health(metrics, parts.health)
     declare_findings(metrics, parts.own_verdict)
     declare_loop(metrics, measured.lags_s, parts.meter)
     declare_memory(metrics, parts.collector)
