@@ -244,6 +244,7 @@ _WRITES = PanelRow(
             (
                 PanelQuery(summed_rate("ringward_writes_total"), "writes"),
                 PanelQuery(summed_rate("ringward_write_groups_total"), "transactions"),
+                PanelQuery(summed_rate("ringward_write_fallbacks_total"), "fallbacks from one call"),
             ),
             Unit.PER_SECOND,
             width=12,

@@ -81,6 +81,7 @@ class StoreCounts:
         pools: By name: ``writer``, and ``reader`` if there is a replica.
         head_reads: How many head reads there were.
         head_reads_s: How long they took together.
+        write_fallbacks: See ``GroupCommitter.fallbacks``.
         replica_reads: The statements tried on the replica, by result: ``answered``; ``behind``, if it had not replayed
             everything needed; ``failed``; ``unrelated``, if it does not follow the writer. Empty without a replica.
     """
@@ -88,6 +89,7 @@ class StoreCounts:
     pools: Mapping[str, PoolCounts]
     head_reads: int
     head_reads_s: float
+    write_fallbacks: int
     replica_reads: Mapping[str, int]
 
 
@@ -104,7 +106,7 @@ class PostgresStorage:
         self._heads = heads = HeadReader(pools.writer)
         self._notifier = PostgresCommitNotifier(pools.writer, connect=partial(open_connection, settings))
         self._writer = writer = PostgresWriter(pools.writer, settings, announce=self._notifier.announce)
-        committer = GroupCommitter(writer, settings)
+        self._committer = committer = GroupCommitter(writer, settings)
         self.write_queue = committer.queue
         self._runner = PostgresRunner(pools.writer, writer)
         self._collector = Collector(writer)
@@ -259,6 +261,7 @@ class PostgresStorage:
             pools=self._pools.counts,
             head_reads=self._heads.reads,
             head_reads_s=self._heads.reads_s,
+            write_fallbacks=self._committer.fallbacks,
             replica_reads=self.replica.counts if self.replica else {},
         )
 

@@ -97,10 +97,14 @@ class GroupCommitter:
     """Commits the groups of its ``queue``, the starts and ends that are due, undos and cascades.
 
     Raises as ``PostgresWriter.commit``.
+
+    Attributes:
+        fallbacks: How many groups were meant to be one call, and needed an open transaction after all.
     """
 
     def __init__(self, writer: PostgresWriter, settings: PostgresSettings) -> None:
         self._writer = writer
+        self.fallbacks = 0
         self._with_duplicates: TTLCache[str, None] = TTLCache(10_000, _DUPLICATES_S)
         # One tenant gets at most half of the permits (``permits.py``), if the pool has enough for that.
         max_running = min(max(2, settings.max_connections // 4), _MAX_RUNNING)
@@ -183,6 +187,7 @@ class GroupCommitter:
                     return await self._writer.commit_call(transaction.kind.locks, transaction.lone_call)
                 return await self._writer.commit_recorded(transaction.kind, transaction.work)
             except CallRefused as refusal:
+                self.fallbacks += is_lone_call
                 is_lone_call = False
                 transaction.only_adds &= not refusal.needs_exclusive_locks
                 group.take_back()

@@ -93,6 +93,11 @@ def declare_postgres(metrics: Metrics, store: PostgresStorage, lag_s: ReadLatest
     metrics.gauge("ringward_writes_waiting", "Writes in the queues of their tenants.", lambda: queue.waiting)
     metrics.counter("ringward_writes_total", "Writes of data that were committed.", lambda: queue.writes)
     metrics.counter("ringward_write_groups_total", "Transactions in which they were committed.", lambda: queue.commits)
+    metrics.counter(
+        "ringward_write_fallbacks_total",
+        "Groups of writes that needed an open transaction instead of one call.",
+        lambda: store.counts.write_fallbacks,
+    )
     _declare_pools(metrics, store)
     if "reader" in store.counts.pools:
         _declare_replica(metrics, store, lag_s)

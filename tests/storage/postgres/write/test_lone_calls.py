@@ -51,6 +51,16 @@ async def test_a_write_takes_one_round_trip(database, change):
     assert [query for query in sent if "pg_notify" not in query] == [WRITE]
 
 
+async def test_only_a_call_that_needs_an_open_transaction_after_all_is_counted_as_a_fallback(database):
+    async with opened(database) as store:
+        await write_to(store, "t1", [Changeset([ROW], periods={ROW: Period(LATER, None)})])
+        before = store.counts.write_fallbacks
+        await write_to(store, "t1", [Changeset(viewers(1))])
+        assert store.counts.write_fallbacks == before
+        await write_to(store, "t1", [Changeset([ROW])])  # its times need exclusive locks
+        assert store.counts.write_fallbacks == before + 1
+
+
 async def test_a_grant_of_a_timed_row_ends_its_times(database):
     async with opened(database) as store:
         await write_to(store, "t1", [Changeset([ROW], periods={ROW: Period(LATER, None)})])
