@@ -11,6 +11,14 @@ from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 Restriction = Mapping[str, Sequence[str]]
 """Columns and the values allowed in each; none of the lists is empty."""
 
+COSTLY_SORT = "CROSS JOIN generate_series(1, (SELECT 1)) AS once"
+"""SQL for PostgreSQL, to follow a table: makes the planner take the index that has the order of the statement.
+
+Without statistics, the planner expects one row from any index that begins with the tenant and the type, and sorting one
+row is free. So it takes the index with the fewest levels, even if each search then reads the whole type. This join has
+one row, but the planner expects a thousand.
+"""
+
 
 class Index(NamedTuple):
     """An index that starts with the tenant and then these columns.
@@ -20,6 +28,16 @@ class Index(NamedTuple):
 
     name: str
     columns: tuple[str, ...]
+
+    def search(self, values: Sequence[str]) -> str:
+        """Return the SQL after WHERE for the rows that have these values in the tenant and the leading columns.
+
+        The last value is given as a range, so that its column remains in the order, which then no other index has.
+        PostgreSQL may still read another index and sort, unless sorting is disabled or ``COSTLY_SORT`` is joined.
+        """
+        *equal, (last, value) = zip(("tenant", *self.columns), values, strict=False)
+        tests = [*(f"{column} = {each}" for column, each in equal), f"{last} BETWEEN {value} AND {value}"]
+        return f"{' AND '.join(tests)} ORDER BY {', '.join(self.columns[self.columns.index(last) :])}"
 
 
 class Table(NamedTuple):

@@ -24,6 +24,7 @@ from ringward.storage.reads import (
     Listing,
 )
 from ringward.storage.statement_batcher import KeyedStatementBatcher
+from ringward.storage.tables import COSTLY_SORT
 
 _TRUE_KIND, _TRUE_VALUE = encode_value(AttributeValue(AttributeKind.BOOLEAN, True))
 
@@ -80,7 +81,7 @@ WITH RECURSIVE leap (id) AS (
   SELECT {_BEYOND} COLLATE "C"
   UNION ALL
   SELECT (
-    SELECT {{column}} FROM ringward.{{table}}
+    SELECT {{column}} FROM ringward.{{table}} {COSTLY_SORT}
     WHERE tenant = $2 AND {{where}} AND {{column}} > leap.id AND {_VISIBLE}
     ORDER BY {{column}} LIMIT 1
   ) FROM leap WHERE leap.id IS NOT NULL

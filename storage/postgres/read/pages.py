@@ -20,7 +20,7 @@ from ringward.storage.postgres.read.snapshot_query import NO_ROWS, is_searchable
 from ringward.storage.postgres.snapshots import visible
 from ringward.storage.reads import Page, PageRequest
 from ringward.storage.scans.paging import PageRow, Scan, ScanStep, SortedRows, scan_page
-from ringward.storage.tables import ATTRIBUTES, Index, Restriction, Table
+from ringward.storage.tables import COSTLY_SORT, Index, Restriction, Table
 from ringward.storage.tokens import page_of_rows, row_id_of
 
 _LED_ROWS = 5000  # the most index entries that one statement sorts, some 10 ms; more are scanned in steps
@@ -59,8 +59,8 @@ async def read_page[T](
 
 
 # Parameters: $2 tenant, $3 the id to begin at, $4 how many rows at most, then the allowed values of each restricted
-# column, in order. Every result has at least one row, which says how many rows were examined. Rows are requested in the
-# order of the index: that and the limit keep the planner to one descent into it per id, whatever its statistics say.
+# column, in order. Every result has at least one row, which says how many rows were examined. ``Index.search`` and the
+# limit keep the planner to one descent into the index per id, whatever its statistics say.
 _FIRST_VALUE = 5
 _LISTED = {"entity_id", "subject_id", "name"}
 _VISIBLE = visible("{at}")
@@ -68,7 +68,7 @@ _VISIBLE = visible("{at}")
 _LED = """
 WITH led AS MATERIALIZED (
   SELECT found.* FROM unnest({listed}::text[]) AS one (id) CROSS JOIN LATERAL (
-    SELECT id, {columns}, created, expired FROM {table} WHERE tenant = $2 {led} {order} LIMIT {most}
+    SELECT id, {columns}, created, expired FROM {table} {costly_sort} WHERE {search} LIMIT {most}
   ) AS found
   LIMIT {most}
 )
@@ -169,15 +169,13 @@ def _led_statement(table: Table, index: Index, restricted: tuple[str, ...]) -> s
             break
         led.append(column)
     places = {column: f"${place}" for place, column in enumerate(restricted, _FIRST_VALUE)}
-    entered = {column: "one.id" if column == columns[1] else places[column] for column in led}
-    # Without ``expired``, attributes_by_name has this order too, but is read whole for each id.
-    order = [*columns[len(led) :], *(["expired"] if table is ATTRIBUTES else [])]
+    values = ["one.id" if column == columns[1] else places[column] for column in led]
     return _filled(
         _LED,
         table,
         listed=places[columns[1]],
-        order=f"ORDER BY {', '.join(order)}" if order else "",
-        led="".join(f" AND {column} = {value}" for column, value in entered.items()),
+        costly_sort=COSTLY_SORT,
+        search=index.search(["$2", *values]),
         rest=_condition(item for item in places.items() if item[0] not in led),
         most=str(_LED_ROWS + 1),
     )

@@ -24,7 +24,7 @@ from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible, wire_of
 from ringward.storage.statement_batcher import KeyedStatementBatcher
-from ringward.storage.tables import ATTRIBUTES, TUPLES, Table
+from ringward.storage.tables import ATTRIBUTES, COSTLY_SORT, TUPLES, Table
 from ringward.storage.versions import (
     ALL_TYPES,
     CHANGES_PER_PAGE,
@@ -121,17 +121,20 @@ SELECT found, (SELECT count(*) FROM (
 ) AS live) FROM types WHERE found IS NOT NULL
 """  # noqa: S608 - names are constants
 
-# The order and the limit keep the planner to one descent into the index by entity. Attributes have no subject relation.
-_OF_ENTITY = f"tenant = $2 AND entity_type = line.entity_type AND entity_id = line.entity_id AND {visible('{at}')}"
+
+def _of_entity(table: Table) -> str:
+    """Return the SQL from FROM on for the visible rows of an entity, which is one descent into the index by entity."""
+    search = table.indexes[0].search(["$2", "line.entity_type", "line.entity_id"])
+    return f"FROM ringward.{table.name} {COSTLY_SORT} WHERE {visible('{at}')} AND {search} LIMIT {MAX_ENTITY_ROWS + 1}"
+
+
+# Attributes have no subject relation.
 _ENTITIES = f"""
 SELECT place, found.* FROM unnest($3::text[], $4::text[]) WITH ORDINALITY AS line (entity_type, entity_id, place)
-CROSS JOIN LATERAL ((
-    SELECT relation, subject_type, subject_id, subject_relation, created FROM ringward.tuples WHERE {_OF_ENTITY}
-    ORDER BY relation, subject_relation, subject_type, subject_id LIMIT {MAX_ENTITY_ROWS + 1}
-) UNION ALL (
-    SELECT name, kind::text, value, NULL, created FROM ringward.attributes WHERE {_OF_ENTITY}
-    ORDER BY name, expired LIMIT {MAX_ENTITY_ROWS + 1}
-)) AS found
+CROSS JOIN LATERAL (
+    (SELECT relation, subject_type, subject_id, subject_relation, created {_of_entity(TUPLES)})
+    UNION ALL (SELECT name, kind::text, value, NULL, created {_of_entity(ATTRIBUTES)})
+) AS found
 """  # noqa: S608 - names are constants
 
 

@@ -55,8 +55,8 @@ SELECT written_at FROM ringward.tuples WHERE tenant = $1 AND written_at < $2 AND
 ORDER BY written_at DESC LIMIT 1 OFFSET $4
 """
 
-_BY_ENTITY, _BY_SUBJECT = (index.columns for index in TUPLES.indexes)
-_INDEXES = ((*_BY_ENTITY, "expired"), _BY_SUBJECT)
+_BY_ENTITY, _BY_SUBJECT = TUPLES.indexes
+_INDEXES = (_BY_ENTITY._replace(columns=(*_BY_ENTITY.columns, "expired")), _BY_SUBJECT)
 
 
 def may_be_in_rows(where: HistoryFilter) -> bool:
@@ -95,15 +95,15 @@ class RowScan(HistoryScan):
     async def _by_key(self, most: int) -> ScanWindow | None:
         """Return all rows of the entity or of the subject, whichever has fewer; None if both have over ``most``."""
         window = None
-        for columns in _INDEXES:
-            led = ["tenant", *takewhile(self._equal.__contains__, columns[:-1])]
+        for index in _INDEXES:
+            led = ["tenant", *takewhile(self._equal.__contains__, index.columns[:-1])]
             if len(led) < 3:
                 continue  # it lacks the type or the id
-            counted = _in_index(columns, [f"${number}" for number, _ in enumerate(led, 2)])
+            counted = index.search([f"${number}" for number, _ in enumerate(led, 2)])
             statement = f"SELECT count(*) FROM (SELECT FROM ringward.tuples WHERE {counted} LIMIT $1) AS found"
             ((count,),) = await self._table.fetch(statement, (most + 1, *(self._equal[column] for column in led)))
             if count <= most:
-                found = _in_index(columns, [self._places[column] for column in led])
+                found = index.search([self._places[column] for column in led])
                 window = ScanWindow(_source(f"{_LIVE} AND {found}"), None)
                 most = count
             if count <= self._limit:
@@ -114,13 +114,3 @@ class RowScan(HistoryScan):
 def _source(found: str) -> str:
     """Return the source of a window. OFFSET keeps the conditions of the page from choosing another index."""
     return f"({_ENTRIES} {found} OFFSET 0) AS entries"
-
-
-def _in_index(columns: Sequence[str], values: Sequence[str]) -> str:
-    """Return the condition and the order for the rows that have these values in the tenant and the leading columns.
-
-    The last column is given as a range, so that it remains in the order, which then no other index has.
-    """
-    *equal, (last, value) = zip(("tenant", *columns), values, strict=False)
-    tests = [*(f"{column} = {each}" for column, each in equal), f"{last} BETWEEN {value} AND {value}"]
-    return f"{' AND '.join(tests)} ORDER BY {', '.join(columns[columns.index(last) :])}"

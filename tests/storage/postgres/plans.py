@@ -33,6 +33,12 @@ UNION ALL SELECT 't1', 'doc', 'h' || n, 'viewer', 'user', 'holder', '' FROM gene
 INSERT INTO ringward.attributes (tenant, entity_type, entity_id, name, kind, value)
 SELECT 't1', 'doc', 'd' || n, 'public', 1, 'true' FROM generate_series(1, 1500) AS n
 """
+_ADD_ATTRIBUTE = """
+INSERT INTO ringward.attributes (tenant, entity_type, entity_id, name, kind, value)
+SELECT 't1', 'doc', 'd' || count(*), 'public', 1, 'true' FROM ringward.attributes
+"""
+_PAGES = "SELECT pg_relation_size($1::text) / current_setting('block_size')::int"
+_PAGES_OF_ONE_LEVEL = 2  # the metapage and the root
 _SMALL = (
     "doc:narrow#viewer@user:1",
     "doc:narrow#viewer@group:1#member",
@@ -100,6 +106,16 @@ class WatchedStore:
     async def fill(self) -> None:
         """Many entities with few subjects, one with many, a subject with many entities."""
         await self.connection.execute(FILL)
+        await self.take_snapshot()
+
+    async def fill_unevenly(self) -> None:
+        """Add attributes until ``attributes_by_entity`` has one level more than the narrower ``attributes_by_name``.
+
+        A planner without statistics then takes the latter for cheaper. The same happens at each further level.
+        """
+        while await self.connection.fetchval(_PAGES, "ringward.attributes_by_entity") == _PAGES_OF_ONE_LEVEL:
+            await self.connection.execute(_ADD_ATTRIBUTE)
+        assert await self.connection.fetchval(_PAGES, "ringward.attributes_by_name") == _PAGES_OF_ONE_LEVEL
         await self.take_snapshot()
 
     async def take_snapshot(self) -> None:

@@ -29,6 +29,7 @@ from ringward.storage.reads import (
     WithAttribute,
 )
 from tests.storage.postgres.plans import FILL, MODES, WatchedStore, plan_nodes
+from tests.support.extended import if_extended
 
 pytestmark = pytest.mark.slow
 
@@ -47,10 +48,12 @@ async def watched(database: str) -> AsyncIterator[WatchedStore]:
         await store.close()
 
 
-@pytest.fixture(params=["empty", *(pytest.param(each, marks=pytest.mark.extended) for each in ("filled", "analysed"))])
+@pytest.fixture(params=["empty", "uneven", *if_extended("filled", "analysed")])
 async def any_store(request: pytest.FixtureRequest, watched: WatchedStore) -> WatchedStore:
     """Tables as they may be when a statement is prepared: small and unknown, large and unknown, known."""
-    if request.param != "empty":
+    if request.param == "uneven":
+        await watched.fill_unevenly()
+    if request.param in ("filled", "analysed"):
         await watched.fill()
     if request.param == "analysed":
         await watched.connection.execute("VACUUM ANALYZE")
