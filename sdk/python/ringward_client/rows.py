@@ -123,6 +123,11 @@ def differences(wanted: Iterable[Row], stored: Iterable[Row]) -> list[Difference
     return sorted(found, key=lambda each: each[:2])
 
 
+def fits_one_call(found: Collection[Difference]) -> bool:
+    """Return whether a repair sends the differences in one request."""
+    return len(found) <= _CHANGES_PER_CALL
+
+
 class Comparison:
     """Compares any number of rows in a temporary SQLite file.
 

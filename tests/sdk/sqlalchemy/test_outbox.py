@@ -190,7 +190,7 @@ def test_a_mark_of_an_unknown_type_is_kept_and_blocks_no_other(engine, outbox, r
         add_marks(SqlalchemyTransaction(connection), [Mark("newer:1", time.time())])
         connection.execute(sa.insert(Folder).values(owner="ann"))
     assert (outbox.deliver(), stored(ringward_client)) == (1, {"folder:1#owner@user:ann"})
-    assert outbox.status().refused == {"newer:1": "no model declares the type of newer:1"}
+    assert outbox.status().refused["newer:1"].startswith("no model declares the type of newer:1;")
 
 
 @pytest.mark.slow

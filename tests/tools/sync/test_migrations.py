@@ -48,6 +48,27 @@ def test_wait_fails_for_a_table_that_has_taken_the_place_of_the_watched_one(app)
         app.wait(app.commit(share("ann", "BANNED")))
 
 
+@pytest.mark.parametrize("removal", ["TRUNCATE old CASCADE", "DELETE FROM old"])
+def test_emptying_a_table_that_another_has_replaced_deletes_no_entity(app, removal):
+    app.client.write(guest := "document:1#guest@user:cy")
+    app.sql('ALTER TABLE "Document" RENAME TO old; CREATE TABLE "Document" (LIKE old INCLUDING ALL)')
+    app.sql(f'INSERT INTO "Document" SELECT * FROM old; {removal}')
+    app.install()
+    app.deliver()
+    assert app.stored() == {ANN, guest}
+
+
+def test_the_worker_notices_triggers_that_were_disabled_for_one_transaction(app):
+    with app.worker():
+        until(lambda: app.status()["compared_at"] and not app.status()["comparing"])
+        app.commit(
+            'ALTER TABLE "Share" DISABLE TRIGGER USER',
+            share("ann", "BANNED"),
+            'ALTER TABLE "Share" ENABLE TRIGGER USER',
+        )
+        until(lambda: not app.allows("ann"))
+
+
 def test_the_worker_notices_a_dropped_partition_and_a_write_survives_a_renamed_key(empty):
     tables = """CREATE TABLE d (id int, owner text) PARTITION BY LIST (id);
         CREATE TABLE one PARTITION OF d FOR VALUES IN (1); CREATE TABLE rest PARTITION OF d DEFAULT;

@@ -15,26 +15,29 @@ from typing import NamedTuple
 
 import grpc
 
-from ..declarations import InvalidDeclaration, ensure_admitted, members_of
+from ..declarations import ensure_admitted
 from ..errors import CallFailed
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
+from .denials import Denials
 from .journal import JournalEntry
 from .leases import Heartbeat, leased
-from .missing_rows import unrecorded_deletions
-from .selections import BAD_VALUE, Selection, selections_of, within_schema, without_rows
-from .tables import Database, Mark, OutboxStatus, Transaction, batches, by_type
+from .links import Hold, LinkOrder
+from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
+from .selections import Selection, read_wanted, within_schema
+from .tables import Database, Mark, OutboxStatus, Transaction, batches
 from .triggers.installation import audit
 from .twins import without_twins
 from .wanted import WantedRows, merged
-from .withholding import Unwritten, write_or_withhold
+from .withholding import LACKS_BAN, Unwritten, write_or_withhold
 
 log = logging.getLogger("ringward_client")
 
 _RETRY_REFUSED_S = 60.0
 _PAUSE_S = 0.01
-_WITHHELD = "the entity may lack a ban, so its new grants are withheld"
-_UNRECORDED = "{} has no row, but no trigger has recorded its deletion; run reconcile --repair"
+_MIN_WAIT_S = 0.02
+_MAX_WAIT_S = 2.0
+_MAX_REASON = 1000
 
 
 class BatchResult(NamedTuple):
@@ -45,6 +48,7 @@ class BatchResult(NamedTuple):
         marked: The entities that had marks.
         refused: The reason for each entity that was refused.
         unwritten: With ``only``, the reason for each row that was refused or withheld.
+        waiting: The entities that wait for the delivery of others; see links.py. Their marks are due again shortly.
     """
 
     busy: Collection[str]
@@ -52,6 +56,16 @@ class BatchResult(NamedTuple):
     differences: Sequence[Difference] = ()
     refused: Mapping[str, str] = {}
     unwritten: Mapping[Difference, str] = {}
+    waiting: Collection[str] = ()
+
+    def followed_by(self, retry: BatchResult) -> BatchResult:
+        """Return the outcome after the waiting entities have been delivered again."""
+        return retry._replace(
+            busy={*self.busy, *retry.busy},
+            marked=self.marked,
+            differences=[*self.differences, *retry.differences],
+            refused={**self.refused, **retry.refused},
+        )
 
     def unmarked_differences(self) -> list[Difference]:
         """Return the differences of which neither the entity nor the subject had a mark."""
@@ -66,14 +80,16 @@ class _Findings(NamedTuple):
         gone: The entities that count as deleted.
         unreadable: Why the application's rows of an entity could not be read.
         hidden: The result of ``_hidden_rows``.
+        links: The stored rows of declared relations whose subject is gone.
     """
 
     marks: Mapping[int, Mark]
-    gone: Collection[str]
+    gone: set[str]
     wanted: WantedRows
     differences: Sequence[Difference]
     unreadable: Mapping[str, str]
     hidden: Mapping[Row, str]
+    links: Collection[Row]
 
 
 @dataclass
@@ -155,58 +171,68 @@ class Delivery:
             is_dry: Only compare; write nothing, and keep the marks.
             only: Make only the changes that pass this test, and keep the marks.
         """
+        attempt = partial(self._attempt, compares_all=compares_all, is_dry=is_dry, only=only)
+        result = attempt(entities)
+        # Entities often wait for others of the same batch.
+        while 0 < len(result.waiting) < len(entities):
+            entities = result.waiting
+            result = result.followed_by(attempt(entities))
+        return result
+
+    def _attempt(
+        self, entities: Collection[str], *, compares_all: bool, is_dry: bool, only: Callable[[Difference], bool] | None
+    ) -> BatchResult:
         with leased(self.database, entities, timeout_s=self.stored.timeout_s, heartbeat=self.heartbeat) as lease:
             result = BatchResult({*entities} - lease.entities)
             if not lease.entities:
                 return result
-            marks, gone, wanted, found, unreadable, hidden = self._compare(lease.entities, compares_all=compares_all)
-            found = [*filter(only, found)]
-            faults = {f"{row[0]}:{row[1]}": row[6] for row in wanted.faults}
-            result = result._replace(marked={mark.entity for mark in marks.values()}, differences=found)
+            read = self._compare(lease.entities, compares_all=compares_all)
+            result = result._replace(marked={mark.entity for mark in read.marks.values()})
+            denials = Denials(self.stored)
+            is_guarded = self.withholds_grants and not is_dry
+            holds = [*self._holds(read, lease.entities, denials, is_repair=compares_all)] if is_guarded else []
+            faults = [*read.wanted.faults, *(each.fault for each in holds)]
+            # An attribute whose value is unknown stays as it is.
+            unknown = {row[:6] for row in faults if not row[3]}
+            found = [each for each in filter(only, read.differences) if each[:6] not in unknown]
             if is_dry:
-                return result._replace(refused=faults)
+                return result._replace(differences=found, refused={f"{row[0]}:{row[1]}": row[6] for row in faults})
             reason = "reconciliation" if compares_all else "outbox"
             tokens = list[str]()
             repair = partial(self.stored.repair, reason=reason, not_after=lease.begin_request, on_write=tokens.append)
-            if self.withholds_grants:
-                left = write_or_withhold(found, wanted.faults, stored=self.stored, repair=repair)
+            if is_guarded:
+                left = write_or_withhold(found, faults, stored=self.stored, denials=denials, repair=repair)
             else:
                 left = Unwritten(dict(repair(found)))
             # Every request has been answered, so none can be applied late, and the lease may end at once.
             lease.in_flight_until = 0.0
-            entry = JournalEntry(tokens, {each: each in gone for each in lease.entities}) if tokens else None
+            entry = JournalEntry(tokens, {each: each in read.gone for each in lease.entities}) if tokens else None
+            unwritten = dict.fromkeys(left.withheld, LACKS_BAN)
             if only:
                 lease.finish((), (), entry)
-                unwritten = dict.fromkeys(left.withheld, _WITHHELD) | left.refused
-                return result._replace(
-                    differences=[each for each in found if each not in unwritten], unwritten=unwritten
-                )
-            if marks and not tokens:
+                unwritten |= left.refused
+                return result._replace(differences=[one for one in found if one not in unwritten], unwritten=unwritten)
+            if read.marks and not tokens:
                 # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
                 self.stored.wait_for_read_lease()
-            # A deletion stays pending only if the entity could not be read. Otherwise it has just been sent.
-            kept = [mark if mark.entity in unreadable else mark._replace(is_deleted=False) for mark in marks.values()]
-            refused = {**unreadable} | _reasons(left, faults, lease.entities)
-            refused |= {f"{row[0]}:{row[1]}": reason for row, reason in hidden.items()}
-            remaining = self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *wanted.faults])
-            later = (Mark(entity, None, due_at=due_at) for entity, due_at in wanted.due.items())
-            lease.finish(marks, [*remaining, *later], entry)
-            withheld = {*left.withheld}
-            return result._replace(refused=refused, differences=[each for each in found if each not in withheld])
+            refused, waiting, remaining = self._remainder(read, holds, left, lease.entities)
+            lease.finish(read.marks, remaining, entry)
+            written = [each for each in found if each not in unwritten]
+            return result._replace(refused=refused, differences=written, waiting=waiting)
 
     def _compare(self, entities: Collection[str], *, compares_all: bool) -> _Findings:
         """Read leased entities in the application, and then in Ringward."""
         with self.database.transaction(is_snapshot=True) as transaction:
             marks = tables.marks_of(transaction, entities)
             unmarked = [Mark(each, None) for each in entities if compares_all]
-            selections, rows, unreadable = self._read(transaction, [*marks.values(), *unmarked])
+            selections, rows, unreadable = read_wanted(self.database, transaction, [*marks.values(), *unmarked])
             hidden = _hidden_rows(transaction, selections, rows)
             readable = [mark for mark in (*marks.values(), *unmarked) if mark.entity not in unreadable]
-            gone = self._deleted(transaction, readable)
+            gone = deleted_entities(self.database, transaction, readable)
 
         def read_stored(members: Collection[str]) -> tuple[list[Row], list[Row]]:
             known, produced = within_schema(selections, rows, members) if members else (selections, rows)
-            # ``_rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
+            # ``rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
             return produced, [row for each in known for row in each.without(gone).stored(self.stored)]
 
         try:
@@ -216,27 +242,49 @@ class Delivery:
                 raise
             rows, stored = read_stored(self.stored.members())
         wanted = merged(rows)
-        managed = self.managed(row for row in stored if row not in hidden)
-        found = differences(wanted.rows, [*managed, *self.managed(self._rows_of_deleted(gone), are_deleted=True)])
-        if not compares_all:  # a repair looks for missing rows itself
-            wanted = wanted._replace(faults=[*wanted.faults, *self._bans_of_missing_rows(found, gone)])
-        # An attribute whose value is unknown stays as it is.
-        unknown = {row[:6] for row in wanted.faults if not row[3]}
-        return _Findings(marks, gone, wanted, [each for each in found if each[:6] not in unknown], unreadable, hidden)
+        removed, links = self._rows_of_deleted(gone)
+        found = differences(wanted.rows, [*self.managed(row for row in stored if row not in hidden), *removed])
+        return _Findings(marks, gone, wanted, found, unreadable, hidden, links)
 
-    def _bans_of_missing_rows(self, found: Iterable[Difference], gone: Collection[str]) -> list[Row]:
-        """Return a fault for each ban that would go with a row whose deletion is unrecorded, while its grants stay."""
-        removals = [each for each in found if each.wanted is None and not (each.entity in gone or each.subject in gone)]
-        missing = unrecorded_deletions(self.database, removals) if removals else ()
-        if not missing:
-            return []
-        bans, mixed = self.stored.bans()
-        lifted = [(each, name) for each, name in missing if each.is_of(bans) or each.is_of(mixed)]
-        harmless = {*members_of(self.database.declarations.values()), *bans}
-        left = self.managed(self._rows_of_deleted({name for _, name in lifted}), are_deleted=True)
-        grants = [row for row in left if f"{row[0]}.{row[2]}" not in harmless]
-        named = {f"{kind}:{name}" for row in grants for kind, name in (row[:2], row[3:5])}
-        return [(*each[:6], _UNRECORDED.format(name)) for each, name in lifted if name in named]
+    def _rows_of_deleted(self, entities: Collection[str]) -> tuple[list[Row], list[Row]]:
+        """Return the managed part of ``rows_of_deleted``."""
+        removed, others = rows_of_deleted(self.database, self.stored, entities)
+        return [*self.managed(removed, are_deleted=True)], [*self.managed(others)]
+
+    def _holds(
+        self, read: _Findings, entities: Collection[str], denials: Denials, *, is_repair: bool
+    ) -> Iterator[Hold]:
+        """Yield the faults that follow from other entities."""
+        order = LinkOrder(self.database, denials, entities, read.differences)
+        yield from order.of_deleted(read.gone, read.links, read_again=lambda: self._rows_of_deleted(read.gone)[1])
+        # A repair writes the bans of all entities first, and looks for missing rows itself.
+        if is_repair:
+            return
+        yield from order.of_linking(read.wanted, read.marks.values())
+        removals = [
+            one for one in read.differences if one.wanted is None and read.gone.isdisjoint((one.entity, one.subject))
+        ]
+        faults = unrecorded_bans(self.database, denials, removals, removed_with=lambda it: self._rows_of_deleted(it)[0])
+        yield from (Hold(each, waits=False) for each in faults)
+
+    def _remainder(
+        self, read: _Findings, holds: Collection[Hold], left: Unwritten, entities: Collection[str]
+    ) -> tuple[dict[str, str], set[str], list[Mark]]:
+        """Return the reason for each refused entity, the waiting entities, and the marks that a delivery leaves."""
+        faults = [*read.wanted.faults, *(each.fault for each in holds if not each.waits)]
+        waiting = {each.entity for each in holds} - {each.entity for each in holds if not each.waits}
+        reasons = {f"{row[0]}:{row[1]}": row[6] for row in faults}
+        reasons |= {f"{row[0]}:{row[1]}": reason for row, reason in read.hidden.items()}
+        refused = {name: why for name, why in _reasons(read, left, reasons, entities).items() if name not in waiting}
+        # A deletion stays pending only if it is incomplete. Otherwise it has just been sent.
+        incomplete = {*read.unreadable, *(each.entity for each in holds if each.is_deleted)}
+        kept = [each if each.entity in incomplete else each._replace(is_deleted=False) for each in read.marks.values()]
+        remaining = [
+            *self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *faults]),
+            *_marks_of_waiting(waiting, kept),
+            *(Mark(entity, None, due_at=due_at) for entity, due_at in read.wanted.due.items()),
+        ]
+        return refused, waiting, remaining
 
     def _marks_of_refused(
         self,
@@ -246,52 +294,6 @@ class Delivery:
     ) -> Iterable[Mark]:
         """Return the marks that replace those of refused entities, given the rows that were not delivered."""
         return marks_of_refused(refused, marks)
-
-    def _read(
-        self, transaction: Transaction, marks: Collection[Mark]
-    ) -> tuple[list[Selection], list[Row], dict[str, str]]:
-        """Return the selections for some marks, the application's rows for them, and why any entity is unreadable."""
-        entities = sorted({mark.entity for mark in marks})
-        if by_type(entities).keys() <= self.database.declarations.keys():
-            try:
-                selections = [*selections_of(self.database, transaction, marks)]
-                return selections, [row for each in selections for row in each.wanted(transaction)], {}
-            except (*BAD_VALUE, InvalidDeclaration) as error:
-                reason = f"cannot read the rows of {entities[0]}: {error!r}"
-        else:  # a newer release of the application may have marked it
-            reason = f"no model declares the type of {entities[0]}"
-        if len(entities) == 1:
-            return [], [], {entities[0]: reason}
-        # Bisect to find the unreadable entities, so that they block no others.
-        middle = entities[len(entities) // 2]
-        low = self._read(transaction, [mark for mark in marks if mark.entity < middle])
-        high = self._read(transaction, [mark for mark in marks if mark.entity >= middle])
-        return low[0] + high[0], low[1] + high[1], low[2] | high[2]
-
-    def _deleted(self, transaction: Transaction, marks: Collection[Mark]) -> set[str]:
-        """Return the entities of some marks that count as deleted.
-
-        The mark of a repair, or of a repeat delivery, records no change. Only the table shows a deletion then.
-        """
-        unknown = {mark.entity for mark in marks if mark.changed_at is None}
-        return {mark.entity for mark in marks if mark.is_deleted} | without_rows(self.database, transaction, unknown)
-
-    def _rows_of_deleted(self, entities: Collection[str]) -> list[Row]:
-        """Return the stored rows to remove with deleted entities.
-
-        If ``user:7`` is deleted, its own relationships and attributes go, and so does ``document:1#viewer@user:7``
-        if ``viewer`` is not declared. If it is declared, the application's rows decide: a cascade that removes one
-        fires a trigger of its own.
-        """
-        declared = {(each.type, name) for each in self.database.declarations.values() for name in each.relations}
-        rows: list[Row] = []
-        for kind, ids in by_type(entities).items():
-            rows += self.stored.relationships(entity={"type": kind, "ids": [*ids]})
-            rows += self.stored.attributes(entity={"type": kind, "ids": [*ids]})
-            # The id ``*`` would match wildcard grants, and an empty list would match every subject of the type.
-            as_subject = self.stored.relationships(subject={"type": kind, "ids": [*ids - {"*"}] or [""]})
-            rows += (row for row in as_subject if (row[0], row[2]) not in declared)
-        return rows
 
 
 def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Iterator[Mark]:
@@ -306,7 +308,16 @@ def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Ite
     since = {mark.entity: mark.changed_at for mark in sorted(marks, key=lambda mark: -(mark.changed_at or now))}
     for entity, error in refused.items():
         log.error("a change of %r is not delivered: %r", entity, error)
-        yield Mark(entity, since.get(entity) or now, entity in deleted, now + _RETRY_REFUSED_S, error[:1000])
+        yield Mark(entity, since.get(entity) or now, entity in deleted, now + _RETRY_REFUSED_S, error[:_MAX_REASON])
+
+
+def _marks_of_waiting(waiting: Collection[str], marks: Iterable[Mark]) -> set[Mark]:
+    """Return the marks of entities that wait. The older a change is, the later it is tried again."""
+    now = time.time()
+    own = [each for each in marks if each.entity in waiting]
+    own += (Mark(entity, None) for entity in {*waiting} - {each.entity for each in own})
+    pauses = (min(max((now - (each.changed_at or now)) / 4, _MIN_WAIT_S), _MAX_WAIT_S) for each in own)
+    return {Mark(*each[:3], due_at=now + pause_s) for each, pause_s in zip(own, pauses, strict=True)}
 
 
 def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], wanted: Iterable[Row]) -> dict[Row, str]:
@@ -317,11 +328,14 @@ def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], want
     return found
 
 
-def _reasons(left: Unwritten, faults: Mapping[str, str], leased: Collection[str]) -> dict[str, str]:
+def _reasons(read: _Findings, left: Unwritten, faults: Mapping[str, str], leased: Collection[str]) -> dict[str, str]:
     """Return why each entity is not delivered whole."""
-    reasons = {_owner(each, leased): f"{each}: {error}" for each, error in left.refused.items()} | {**faults}
-    for entity in {_owner(each, leased) for each in left.withheld}:
-        reasons[entity] = f"{reasons[entity]}; {_WITHHELD}" if entity in reasons else _WITHHELD
+    reasons = {**read.unreadable}
+    reasons |= {_owner(each, leased): f"{each}: {error}" for each, error in left.refused.items()} | {**faults}
+    held = {*read.unreadable, *(each for each in left.held if each in leased)}
+    for entity in held | {_owner(each, leased) for each in left.withheld}:
+        reason = reasons.get(entity, "")[: _MAX_REASON - len(LACKS_BAN) - 2]
+        reasons[entity] = f"{reason}; {LACKS_BAN}" if reason else LACKS_BAN
     return reasons
 
 

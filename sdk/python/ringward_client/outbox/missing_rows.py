@@ -1,16 +1,69 @@
-"""Finds the deletions that no trigger has recorded, among the differences of a delivery or a comparison.
+"""Finds what a deleted row leaves in Ringward, and the deletions that no trigger has recorded.
 
-Both see only what is declared. If they removed only that of a deleted row, a declared ban would go and an undeclared
-grant would stay. So a repair removes both, and a delivery keeps the ban.
+A delivery and a comparison see only what is declared. If they removed only that of a deleted row, a declared ban would
+go and an undeclared grant would stay. So after an unrecorded deletion, a repair removes both, and a delivery keeps the
+ban.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 
-from ..rows import Difference
+from ..declarations import members_of
+from ..rows import Difference, Row, StoredRows
+from .denials import Denials, member_of
 from .selections import without_rows
-from .tables import Database, awaited_deletions
+from .tables import Database, Mark, Transaction, by_type, undelivered_marks
+
+
+def deleted_entities(database: Database, transaction: Transaction, marks: Collection[Mark]) -> set[str]:
+    """Return the entities of some marks that count as deleted.
+
+    The mark of a repair, or of a repeat delivery, records no change. Only the table shows a deletion then.
+    """
+    unknown = {mark.entity for mark in marks if mark.changed_at is None}
+    return {mark.entity for mark in marks if mark.is_deleted} | without_rows(database, transaction, unknown)
+
+
+def rows_of_deleted(database: Database, stored: StoredRows, entities: Collection[str]) -> tuple[list[Row], list[Row]]:
+    """Return the stored rows to remove with deleted entities, and then the other rows that name them.
+
+    If ``user:7`` is deleted, its own relationships and attributes go, and so does ``document:1#viewer@user:7`` if
+    ``viewer`` is not declared. If it is declared, the application's rows decide: a cascade that removes one fires a
+    trigger of its own.
+    """
+    declared = members_of(database.declarations.values())
+    removed: list[Row] = []
+    others: list[Row] = []
+    for kind, ids in by_type(entities).items():
+        removed += stored.relationships(entity={"type": kind, "ids": [*ids]})
+        removed += stored.attributes(entity={"type": kind, "ids": [*ids]})
+        # The id ``*`` would match wildcard grants, and an empty list would match every subject of the type.
+        for row in stored.relationships(subject={"type": kind, "ids": [*ids - {"*"}] or [""]}):
+            (others if member_of(row) in declared else removed).append(row)
+    return removed, others
+
+
+def unrecorded_bans(
+    database: Database,
+    denials: Denials,
+    removals: Collection[Difference],
+    *,
+    removed_with: Callable[[Collection[str]], Iterable[Row]],
+) -> list[Row]:
+    """Return a fault for each ban that would go with a row whose deletion is unrecorded, while its grants stay.
+
+    Args:
+        removed_with: Returns the stored rows that the deletion of some entities would remove.
+    """
+    lifted = [(each, name) for each, name in _unrecorded_deletions(database, removals) if denials.may_deny(each)]
+    if not lifted:
+        return []
+    harmless = {*members_of(database.declarations.values()), *denials.bans}
+    grants = (row for row in removed_with({name for _, name in lifted}) if member_of(row) not in harmless)
+    named = {f"{kind}:{name}" for row in grants for kind, name in (row[:2], row[3:5])}
+    reason = "has no row, but no trigger has recorded its deletion; run reconcile --repair"
+    return [(*each[:6], f"{name} {reason}") for each, name in lifted if name in named]
 
 
 def with_foreign_keys(database: Database, removals: Iterable[Difference]) -> list[Difference]:
@@ -29,11 +82,13 @@ def with_foreign_keys(database: Database, removals: Iterable[Difference]) -> lis
     return [each for each in referring if each.subject_type in here]
 
 
-def unrecorded_deletions(database: Database, removals: Collection[Difference]) -> list[tuple[Difference, str]]:
+def _unrecorded_deletions(database: Database, removals: Collection[Difference]) -> list[tuple[Difference, str]]:
     """Return the removals with each entity or subject that has lost its row, unless that deletion is in the outbox."""
+    if not removals:
+        return []
     named = [(each, each.entity) for each in removals]
     named += ((each, each.subject) for each in with_foreign_keys(database, removals))
     with database.transaction(is_snapshot=True) as transaction:
         missing = without_rows(database, transaction, {name for _, name in named})
-        missing -= awaited_deletions(transaction, missing)
+        missing -= {each.entity for each in undelivered_marks(transaction, missing) if each.is_deleted}
     return [(each, name) for each, name in named if name in missing]

@@ -214,7 +214,7 @@ def compare(
             raise TooManyDeletions(reason)
         report.compared += candidates.wanted
         for result in _repair(changes, report, repair) if repair else _dry_run(changes):
-            report.undelivered += len(result.busy)
+            report.undelivered += len(result.busy) + len(result.waiting)
             report.refused += len(result.refused)
             for each in result.differences:
                 report.count(each)

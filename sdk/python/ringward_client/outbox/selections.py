@@ -12,7 +12,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 from uuid import UUID
 
-from ..declarations import Declaration, Source
+from ..declarations import Declaration, InvalidDeclaration, Source
 from ..keys import id_text
 from ..rows import Row, StoredRows
 from .tables import Database, Mark, Transaction, batches, by_type
@@ -87,6 +87,28 @@ class Selection(NamedTuple):
                 yield from stored.relationships(**where, relation=relation)
         if declaration.attributes:
             yield from stored.attributes(**where, attributes=declaration.attributes)
+
+
+def read_wanted(
+    database: Database, transaction: Transaction, marks: Collection[Mark]
+) -> tuple[list[Selection], list[Row], dict[str, str]]:
+    """Return the selections for some marks, the application's rows for them, and why any entity is unreadable."""
+    entities = sorted({mark.entity for mark in marks})
+    if by_type(entities).keys() <= database.declarations.keys():
+        try:
+            selections = [*selections_of(database, transaction, marks)]
+            return selections, [row for each in selections for row in each.wanted(transaction)], {}
+        except (*BAD_VALUE, InvalidDeclaration) as error:
+            reason = f"cannot read the rows of {entities[0]}: {error!r}"
+    else:  # a newer release of the application may have marked it
+        reason = f"no model declares the type of {entities[0]}"
+    if len(entities) == 1:
+        return [], [], {entities[0]: reason}
+    # Bisect to find the unreadable entities, so that they block no others.
+    middle = entities[len(entities) // 2]
+    low = read_wanted(database, transaction, [mark for mark in marks if mark.entity < middle])
+    high = read_wanted(database, transaction, [mark for mark in marks if mark.entity >= middle])
+    return low[0] + high[0], low[1] + high[1], low[2] | high[2]
 
 
 def selections_of(database: Database, transaction: Transaction, marks: Collection[Mark]) -> Iterator[Selection]:

@@ -4,7 +4,7 @@
 never wait for each other here. Times are Unix seconds.
 
 The column ``error`` has two uses. While ``due_at`` is 0, it holds the mark's scope, which says what part of the entity
-to deliver; a mark without one stands for the whole entity. Otherwise it holds the reason of a refusal.
+to deliver; a mark without one stands for the whole entity. Otherwise it holds the reason of a refusal, if any.
 
 In an outbox that serves several tenants, marks and leases name an entity as ``document:acme/7``. A transaction for the
 tenant ``acme`` sees that entity as ``document:7``, and sees no other tenant's.
@@ -227,17 +227,18 @@ def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, M
     return {row[0]: _mark(row[1:], transaction.tenant) for row in rows}
 
 
-def awaited_deletions(transaction: Transaction, entities: Iterable[str]) -> set[str]:
-    """Return those of the entities whose deletion is marked, and has not been refused."""
+def undelivered_marks(transaction: Transaction, entities: Iterable[str]) -> list[Mark]:
+    """Return the marks of the changes of any number of entities, also those that don't name their tenant yet."""
     names = {
         name: each
         for each in entities
         for name in (qualified(each, transaction.tenant), each.replace(":", f"/{UNPLACED}:", 1))
     }
-    statement = "SELECT entity FROM ringward_outbox WHERE is_deleted AND due_at = 0 AND entity IN ({})"
-    return {
-        names[name] for part in batches(names) for (name,) in transaction.execute(statement.format(places(part)), part)
-    }
+    start = f"SELECT DISTINCT {MARK_COLUMNS} FROM ringward_outbox WHERE changed_at IS NOT NULL"  # noqa: S608 - constants
+    rows = (
+        row for part in batches(names) for row in transaction.execute(f"{start} AND entity IN ({places(part)})", part)
+    )
+    return [_mark(row, "")._replace(entity=names[row[0]]) for row in rows]
 
 
 def take_marks(transaction: Transaction, entities: Collection[str]) -> list[Mark]:

@@ -14,9 +14,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
-from ..declarations import field_values
 from ..periods import RowPeriod
 from ..rows import Difference, Row, StoredRows
+from .denials import Denials, member_of
+
+LACKS_BAN = "the entity may lack a ban, so its new grants are withheld"
+"""Ends the reason of such an entity's refusal."""
 
 Repair = Callable[..., Iterable[tuple[Difference, str]]]
 """``StoredRows.repair``, with its required keywords given."""
@@ -27,24 +30,26 @@ class Unwritten(NamedTuple):
 
     Attributes:
         refused: Those that Ringward refused, each with the reason.
+        held: The entities that may lack a ban.
     """
 
     refused: dict[Difference, str]
     withheld: Sequence[Difference] = ()
+    held: Collection[str] = ()
 
 
 def write_or_withhold(
-    found: Sequence[Difference], faults: Collection[Row], *, stored: StoredRows, repair: Repair
+    found: Sequence[Difference], faults: Collection[Row], *, stored: StoredRows, denials: Denials, repair: Repair
 ) -> Unwritten:
     """Write the differences, which must be in order of entity, except for those that are withheld."""
     faulty = {row[:2] for row in faults}
     failed = dict(repair([each for each in found if each[:2] not in faulty], splits_entities=False))
     rest = [each for each in found if each in failed or each[:2] in faulty]
-    if not rest:
+    if not (rest or faults):
         return Unwritten({})
-    bans, mixed = stored.bans()
+    bans = denials.bans
     # A relation that the schema lacks may have been meant as a ban too.
-    granting = stored.members() - {*bans, *mixed}
+    granting = stored.members() - {*bans, *denials.mixed}
     doubted = {(*row[:2], *row[3:5]) for row in faults}
 
     def first_step(change: Difference) -> Difference | None:
@@ -53,29 +58,21 @@ def write_or_withhold(
         # The row whose meaning is unknown may be the very ban that seems to be gone.
         return None if change.subject_type and (*change[:2], *change[3:5]) in doubted else change
 
-    is_link = _link_test(stored, mixed)
+    def is_link(row: Row | Difference) -> bool:
+        return member_of(row) in denials.mixed and denials.is_link(row)
+
     unlinking = {each for each in rest if each.wanted is None and is_link(each) and first_step(each)}
     parts = {each: None if each in unlinking else first_step(each) for each in rest}
     refused = dict(repair([*filter(None, parts.values())]))
     # An unknown value is harmless if its attribute can deny nothing.
-    held = {row[:2] for row in faults if row[3] or f"{row[0]}.{row[2]}" not in granting}
+    held = {row[:2] for row in faults if row[3] or member_of(row) not in granting}
     held |= {each[:2] for each in refused if not (each.is_removal or each.is_of(granting))}
     unlinked = {row[:2] for row in faults if is_link(row)} | {each[:2] for each in refused if is_link(each)}
     is_withheld = {
         each: each[:2] in (unlinked if each in unlinking else held) for each, part in parts.items() if part != each
     }
     refused |= repair([each for each in is_withheld if not is_withheld[each]])
-    return Unwritten(refused, [each for each in is_withheld if is_withheld[each]])
-
-
-def _link_test(stored: StoredRows, mixed: Collection[str]) -> Callable[[Row | Difference], bool]:
-    """Return a test for the links among the rows of some members: usersets, and the rows that an arrow follows."""
-    followed = {
-        f"{kind}.{arrow.relation}"
-        for kind, definition in (stored.schema().entity_definitions.items() if mixed else ())
-        for arrow in field_values([*definition.permissions.values()], "tupleSet")
-    }
-    return lambda row: f"{row[0]}.{row[2]}" in mixed and (bool(row[5]) or f"{row[0]}.{row[2]}" in followed)
+    return Unwritten(refused, [each for each in is_withheld if is_withheld[each]], {":".join(each) for each in held})
 
 
 def _restricting_part(change: Difference, *, is_ban: bool) -> Difference | None:

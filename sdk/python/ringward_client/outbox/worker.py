@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 
 from ..errors import CallFailed
 from . import tables
-from .delivery import Delivery, marks_of_refused
+from .delivery import BatchResult, Delivery, marks_of_refused
 from .journal import verify_next_entries
 from .reconciliation import TooManyDeletions, reconcile
 from .resolution import resolve
@@ -29,6 +29,7 @@ def deliver_due(delivery: Delivery) -> int:
     """
     count = 0
     failures = dict[str, Exception]()
+    waiting = set[str]()
     while True:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             due = tables.due_entities(transaction, except_types=failures)
@@ -37,7 +38,9 @@ def deliver_due(delivery: Delivery) -> int:
             by_type[parts_of(entity)[0]].append(entity)
         for kind, entities in by_type.items():
             try:
-                count += _deliver(delivery, kind, entities)
+                result = _deliver(delivery, kind, entities)
+                count += _delivered(result)
+                waiting = waiting.difference(entities).union(result.waiting)
             except CallFailed:
                 raise
             except Exception as error:
@@ -45,6 +48,8 @@ def deliver_due(delivery: Delivery) -> int:
         has_more = _verify_deliveries(delivery)
         if not (due or has_more):
             break
+    # What these have waited for is delivered now. They go together, since two types may wait for each other.
+    count += sum(map(_delivered, delivery.deliver_waiting(sorted(waiting), wait_s=0)))
     if failures:
         raise next(iter(failures.values()))
     return count
@@ -59,19 +64,22 @@ def _verify_deliveries(delivery: Delivery) -> bool:
         return False
 
 
-def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> int:
-    count = 0
+def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> BatchResult:
+    result = BatchResult(())
     is_known = kind in delivery.database.declarations
     resolve(delivery.database, entities)
     # The unresolved marks of an unknown type are included, so that ``deliver_batch`` refuses them.
     if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
         result = delivery.deliver_batch(plain)
-        count = len(result.marked) - len(result.refused)
     # A comparison takes long, so it waits while there is a backlog.
     if is_known and len(entities) < tables.BATCH_SIZE // 10:
         for entity in (each for each in entities if parts_of(each)[1] == ALL):
             _compare(delivery, kind, entity)
-    return count
+    return result
+
+
+def _delivered(result: BatchResult) -> int:
+    return len({*result.marked}.difference(result.refused, result.waiting))
 
 
 def _compare(delivery: Delivery, kind: str, entity: str) -> None:

@@ -183,6 +183,8 @@ def install(connections: Connections, file: SyncFile, *, abandons: bool) -> Sync
             # A renewal of the triggers would replace the marks for whole types, for which transactions may wait.
             statement = f"UPDATE ringward_outbox SET entity = $1, due_at = 0, error = '' WHERE {IS_COMPARISON}"
             connection.fetch(statement, COMPARISON)
+            # The new file may correct what was refused.
+            connection.fetch(f"UPDATE ringward_outbox SET due_at = 1 WHERE {IS_REFUSED}")
         else:
             ((is_new,),) = connection.fetch(f"SELECT to_regnamespace('{SCHEMA}') IS NULL")
             connection.run_script(f"CREATE SCHEMA {SCHEMA};" * is_new + _TABLES)

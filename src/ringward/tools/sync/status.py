@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ringward.sdk.outbox.tables import MAX_EXAMPLES
 from ringward.sdk.outbox.triggers.installation import audit
 from ringward.sdk.outbox.triggers.postgres import PostgresTriggers
-from ringward.tools.sync.connections import Connections
+from ringward.tools.sync.connections import SCHEMA, Connections
 from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.installation import IS_COMPARISON, IS_REFUSED, Installation, read_installation
 from ringward.tools.sync.rounds import split_name
@@ -26,6 +26,11 @@ SELECT entity, max(error) FROM ringward_outbox WHERE {IS_REFUSED} AND NOT {IS_CO
 GROUP BY entity ORDER BY min(changed_at) LIMIT {MAX_EXAMPLES}
 """
 _COMPARISONS = f"SELECT DISTINCT error FROM ringward_outbox WHERE {IS_COMPARISON} AND changed_at IS NOT NULL"
+# Disabling or enabling a trigger updates its row.
+_TRIGGER_VERSIONS = f"""
+SELECT DISTINCT t.xmin::text FROM pg_trigger t JOIN pg_proc p ON p.oid = tgfoid
+WHERE pronamespace = to_regnamespace('{SCHEMA}') ORDER BY 1
+"""
 
 
 class RefusedEntity(NamedTuple):
@@ -72,10 +77,10 @@ def read_status(connections: Connections) -> SyncStatus:
 
 
 def storage_of(database: SyncDatabase) -> list[str]:
-    """Return digests that change when the tables' values may have changed without firing a trigger."""
+    """Return texts that change when the tables' values may have changed without firing a trigger."""
     with database.transaction(is_snapshot=True) as transaction:
         triggers = PostgresTriggers(transaction)
-        return [*map(triggers.storage, database.watches)]
+        return [*map(triggers.storage, database.watches), *(each for (each,) in transaction.execute(_TRIGGER_VERSIONS))]
 
 
 def trigger_problems(database: SyncDatabase) -> list[str]:

@@ -41,7 +41,7 @@ DECLARE
   began float8 := extract(epoch FROM now());
   first_id bigint;
   last_key bigint;
-BEGIN
+BEGIN{replaced}
   IF TG_OP = 'TRUNCATE' THEN
     IF TG_NARGS > 0 AND pg_partition_root(TG_RELID) IS NULL THEN  -- a partition that was detached
       RETURN NULL;
@@ -126,6 +126,15 @@ _COMPUTE_VIRTUAL = """
     EXCEPTION WHEN data_exception THEN
       missing := virtual_names;
     END;"""
+# After another table has taken the watched one's name, emptying the former deletes no entity.
+_SKIP_REPLACED = """
+  IF TG_OP IN ('DELETE', 'TRUNCATE') THEN
+    IF to_regclass({table}) <> TG_RELID
+      AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass({table}) AND tgname = TG_NAME)
+    THEN
+      RETURN NULL;
+    END IF;
+  END IF;"""
 _OUTBOX = """
 SELECT nspname, has_schema_privilege(relnamespace, 'CREATE') AND has_table_privilege(c.oid, 'INSERT')
 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = to_regclass(?)
@@ -436,6 +445,7 @@ def _id_parts(watch: Watch, present_names: Mapping[str, str]) -> dict[str, str]:
         "notifies": "first_id IS NOT NULL",
         "present_key": present_names.get(watch.key.name, literal(watch.key.name)),
         "present_tenant": "",
+        "replaced": "",
         "same_row": "%2$I = ($1).%2$I",
         "truncated": "to_jsonb(%2$I) #>> ''{}''",
         "truncated_key": "%2$I",
@@ -443,6 +453,8 @@ def _id_parts(watch: Watch, present_names: Mapping[str, str]) -> dict[str, str]:
     if watch.key.form is None:
         return parts
     tenant = watch.key.form.tenant
+    if watch.is_own:
+        parts["replaced"] = _SKIP_REPLACED.format(table=literal(quoted(*watch.key[:2])))
 
     def key(text_of: Callable[[str], str]) -> str:
         own = id_expression(watch.key, text_of)
