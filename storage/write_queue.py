@@ -186,7 +186,8 @@ class WriteGroup:
         has_begun: Whether a failure may be due to one of the writes, so that a smaller group might succeed.
         committing: The writes that were sealed.
         started_s: When the group was formed, by ``time.monotonic``.
-        sealed_s: When it was last sealed, by the same clock; None before that.
+        sealed_s: When it reached its commit, by the same clock; None before that. It is infinite for one call, which
+            needs the time until its reply.
     """
 
     def __init__(self, tenant: str, writes: Sequence[QueuedWrite], on_sealed: Callable[[], object]) -> None:
@@ -221,15 +222,18 @@ class WriteGroup:
             raise Regroup
         return writes
 
-    def seal(self, writes: Sequence[QueuedWrite]) -> None:
+    def seal(self, writes: Sequence[QueuedWrite], *, is_one_call: bool = False) -> None:
         """Mark these writes as committing.
 
         Raises Regroup if none of them is wanted, or the ``not_after`` of one has passed.
+
+        Args:
+            is_one_call: Whether the whole transaction still lies ahead.
         """
         # Set before the test below, since ``_expire`` may run on another thread. Either it finds the write committing
         # and lets the caller wait, or the test finds ``not_after`` passed and rolls back.
         self.committing = writes
-        self.sealed_s = time.monotonic()
+        self.sealed_s = inf if is_one_call else time.monotonic()
         now = time.time()
         if any(write.not_after <= now for write in writes) or not any(write.is_wanted for write in writes):
             raise Regroup
@@ -242,6 +246,7 @@ class WriteGroup:
         """
         self.has_begun = False
         self.committing = ()
+        self.sealed_s = None
         if not all(write.is_wanted for write in self.writes):
             raise Regroup
 
@@ -268,15 +273,19 @@ class _TenantQueue:
         """Yield the write that is next, followed by those that may join it.
 
         A write is *late* if it has used half of its time, and the rest is less than two transactions need. Late writes
-        come last, those with the most time left first. A write with ``not_after`` risks a rollback if it is late, or
-        has less time than one transaction needs. It then shares a group only with writes that have the same risk.
+        come last, those with the most time left first. A write with a deadline or ``not_after`` risks the whole attempt
+        if it is late, or has less time than one transaction needs: one call cannot leave it out. It then shares a group
+        only with writes that have the same risk.
         """
         now_s = time.monotonic()
         now = time.time()
 
+        def time_left_s(write: QueuedWrite) -> float:
+            return min(write.deadline_s - now_s, write.not_after - now)
+
         def rank(write: QueuedWrite) -> tuple[bool, float]:
             waited_s = now_s - write.arrived_s
-            left_s = min(write.deadline_s - now_s, write.not_after - now)
+            left_s = time_left_s(write)
             # The caller sent no deadline, but may have a timeout. Assume that of the last caller that gave up.
             if left_s == inf and waited_s < self.gave_up_after_s:
                 left_s = self.gave_up_after_s - waited_s
@@ -284,7 +293,8 @@ class _TenantQueue:
             return (True, -left_s) if left_s < min(waited_s, 2 * self.needed_s) else (False, 0.0)
 
         def risk(write: QueuedWrite) -> tuple[bool, bool]:
-            return write.not_after < inf and rank(write)[0], write.not_after - now < self.needed_s
+            left_s = time_left_s(write)
+            return left_s < inf and rank(write)[0], left_s < self.needed_s
 
         ordered = sorted(self.waiting, key=rank)
         of_first = risk(ordered[0])
@@ -297,7 +307,7 @@ class _TenantQueue:
             # The group did not reach its commit, so its duration is only a lower bound.
             self.needed_s = max(self.needed_s, time.monotonic() - group.started_s)
         else:
-            self.needed_s = group.sealed_s - group.started_s
+            self.needed_s = min(group.sealed_s, time.monotonic()) - group.started_s
 
 
 class WriteQueue:

@@ -248,7 +248,7 @@ async def test_writes_close_to_their_deadlines_come_last(clock):
     assert store.committed == ["a", "cd", "b"]
 
 
-async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=0):
+async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=0, tries_one_call=False):
     """Write steadily to a database that is 100 ms away and stalls after 1 s. Returns the outcomes of seconds 7 to 10.
 
     limits_of: for the number of a write, how its time is limited, and to how many seconds if not ``timeout_s``.
@@ -257,6 +257,12 @@ async def successes(monkeypatch, limits_of, *, rate, timeout_s, limits, stall_s=
     monkeypatch.setattr(write_queue, "time", SimpleNamespace(time=now, monotonic=now))
 
     async def commit(group):
+        if tries_one_call:
+            group.seal(writes := group.begin(), is_one_call=True)
+            await asyncio.sleep(0.2)  # its limits are early by the time of one way, and it takes as long to arrive
+            if now() < min(min(each.deadline_s, each.not_after) for each in writes) and not 1 < now() < 1 + stall_s:
+                return writes
+            group.take_back()
         await asyncio.sleep(0.1)
         writes = group.begin()
         await asyncio.sleep(max(chance.uniform(0.13, 0.17), 1 + stall_s - now() if now() > 1 else 0))
@@ -287,17 +293,21 @@ _LIMITS = ["deadline", "hang-up", "not_after"]
 @pytest.mark.parametrize("how", _LIMITS)
 @pytest.mark.parametrize("timeout_s", [0.9, 3])
 @pytest.mark.parametrize("limits", [{}, {"max_running": 2}, {"max_group_size": 1, "max_running": 10}], ids=str)
-def test_all_writes_succeed_again_after_a_stall(monkeypatch, how, timeout_s, limits):
-    story = successes(monkeypatch, lambda _: [how], rate=20, timeout_s=timeout_s, limits=limits, stall_s=4)
+@pytest.mark.parametrize("tries_one_call", [False, True])
+def test_all_writes_succeed_again_after_a_stall(monkeypatch, how, timeout_s, limits, tries_one_call):
+    options = {"timeout_s": timeout_s, "limits": limits, "tries_one_call": tries_one_call}
+    story = successes(monkeypatch, lambda _: [how], rate=20, stall_s=4, **options)
     assert all(leaping(story))
 
 
 @pytest.mark.parametrize("how", _LIMITS)
-def test_impatient_callers_cost_the_others_nothing(monkeypatch, how):
+@pytest.mark.parametrize("tries_one_call", [False, True])
+def test_impatient_callers_cost_the_others_nothing(monkeypatch, how, tries_one_call):
     def limits_of(number):
         return [how, number % 10 / 20] if number % 2 else ["deadline"]
 
-    assert all(leaping(successes(monkeypatch, limits_of, rate=20, timeout_s=1.2, limits={}))[::2])
+    story = successes(monkeypatch, limits_of, rate=20, timeout_s=1.2, limits={}, tries_one_call=tries_one_call)
+    assert all(leaping(story)[::2])
 
 
 @pytest.mark.parametrize("how", _LIMITS)

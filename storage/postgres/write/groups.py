@@ -244,7 +244,7 @@ class _GroupTransaction:
         writes = self.group.begin()
         rows = [_WriteRows(self._deletes[write].rows, write.change.writes) for write in writes]
         call = self._call(writes, rows)._replace(rows=_net_change(rows, server_time))
-        self.group.seal(writes)
+        self.group.seal(writes, is_one_call=True)
         commit_within_s = min(write.not_after for write in writes) - time.time()
         begin_within_s = min(write.deadline_s for write in writes) - time.monotonic()
         return LoneCall(call, min(begin_within_s, commit_within_s), commit_within_s)
