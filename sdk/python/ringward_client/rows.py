@@ -279,16 +279,15 @@ class StoredRows:
         response = self._run(retried(call, read_policy))
         return {*response.bans}, {*response.possible_bans}
 
-    def relationships(
-        self, cursor: Cursor | None = None, /, *, relations: Sequence[str] = (), **where: object
-    ) -> Iterator[Row]:
-        """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too.
-
-        Args:
-            relations: Only those of these relations, in place of the field ``relation``.
-        """
-        fields = {"filter": where, "relations": relations}
+    def ensure_relations(self, entity_type: str, relations: Sequence[str]) -> None:
+        """Raise CallFailed with NOT_FOUND if a rename has dropped one of the relations, or no schema ever had it."""
+        fields = {"filter": {"entity": {"type": entity_type, "ids": ["_"]}}, "relations": relations, "page_size": 1}
         call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
+        self._run(retried(call, read_policy))
+
+    def relationships(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
+        """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too."""
+        call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", filter=where)
         for page in self._pages(call, cursor):
             for each in page.relationships:
                 row = each.tuple

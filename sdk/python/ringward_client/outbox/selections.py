@@ -9,7 +9,7 @@ from contextlib import suppress
 from datetime import date
 from decimal import Decimal
 from enum import Enum
-from typing import Any, NamedTuple
+from typing import NamedTuple
 from uuid import UUID
 
 from ..declarations import Declaration, InvalidDeclaration, Source
@@ -75,13 +75,17 @@ class Selection(NamedTuple):
         if self.ids is not None and not self.ids:
             return
         declaration = self.declaration
-        where: dict[str, Any] = {"entity": {"type": declaration.type, "ids": [*(self.ids or ())]}}
+        where = {"entity": {"type": declaration.type, "ids": [*(self.ids or ())]}}
         if self.subjects:
             where["subject"] = {"type": declaration.sources[0].subject_type, "ids": [*self.subjects]}
         relations = declaration.relations
         if self.subjects and len(relations) > 1:
             # A subject has few relationships with an entity, so one call for all relations is cheapest.
-            yield from stored.relationships(**where, relations=relations)
+            rows = [*stored.relationships(**where)]
+            # A row of another relation may be one of these under its new name.
+            if any(row[2] not in relations for row in rows):
+                stored.ensure_relations(declaration.type, relations)
+            yield from (row for row in rows if row[2] in relations)
         else:
             for relation in relations:
                 yield from stored.relationships(**where, relation=relation)
