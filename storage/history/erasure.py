@@ -54,6 +54,7 @@ _IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({
 ) ELSE false END"""
 _AUTHOR = ("caller", "request_id", "reason")
 _SET_AUTHOR = "caller = {0}, request_id = {1}, reason = {2}"
+_HAS_TEXTS = "caller = {0} AND request_id = {1} AND reason = {2} AND coalesce(value, '') = {3} AND kind = {4}"
 _IDS = ("entity_id", "subject_id")
 _BOTH = ("entity", "subject")
 _SIDES = {"tuples": _BOTH, "schedule": _BOTH, "attributes": ("entity",)}
@@ -222,7 +223,9 @@ class SubjectEraser:
                 value = json.loads(text) if kind == ItemKind.ATTRIBUTE else None
                 if redacted := self._redacted(Author(*names), value, count=len(ids)):
                     author, new_value = redacted
-                    update = window.then(f"AND id IN ({_listed(ids)})").after(
+                    # An id is unique only together with its time, so another entry of the window may have it too.
+                    same = window.then(f"AND id IN ({_listed(ids)}) AND {_HAS_TEXTS}", *names, text or "", kind)
+                    update = same.after(
                         f"UPDATE ringward.history SET {_SET_AUTHOR}, value = {{3}} WHERE",
                         *author[:3],
                         text if new_value == value else json.dumps(new_value),

@@ -217,3 +217,20 @@ def test_it_lists_the_same_history_after_a_rollback(site):
     site.run("old", "data delete doc:1#blocked@user:ann")
     site.expect("ann", "ben", "cy", "eve")
     assert site.run_released("repair datastore", calls_node=False)[1].endswith("nothing to repair")
+
+
+@pytest.mark.parametrize("eraser", ["old", "new"])
+def test_an_erasure_redacts_no_entry_of_the_release_in_place_of_a_moved_one(site, eraser):
+    if eraser == "new":  # as after logical replication, which can give out the ids of rows again
+        site.sql("SELECT setval(pg_get_serial_sequence('ringward.tuples', 'id'), max(id)) FROM ringward.tuples")
+    before = site.sql("SELECT ARRAY(SELECT entry::text FROM ringward.entries AS entry WHERE tenant = 't1' ORDER BY 1)")
+    site.run("new", f"data write {BEN} {CY} {EVE} --reason 'asked by user:zoe'")
+    site.run("new", f"data delete {BEN} {CY} {EVE}")
+    if eraser == "old":
+        assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 0
+        assert site.run_released("erase user:zoe --yes")[0] == 0
+        assert CliRunner().invoke(main, ["migrate", "up", f"--database-uri={site.uri}"]).exit_code == 0
+    else:
+        site.run("new", "erase user:zoe --yes")
+    after = site.sql("SELECT ARRAY(SELECT entry::text FROM ringward.entries AS entry)")
+    assert ({*before} - {*after}, [each for each in after if "zoe" in each]) == (set(), [])

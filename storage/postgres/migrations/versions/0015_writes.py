@@ -190,11 +190,18 @@ FROM ringward.history
 UNION ALL SELECT written_at, id, 1::smallint, false, {_ITEM}, NULL::smallint, NULL::text, {_AUTHOR}, true
 FROM ringward.tuples WHERE written_at IS NOT NULL
 """
-# Two transactions may have the same time, so the history's own ids go on above those that moved entries bring along.
+# Moved entries bring the ids of their rows along. These go on above the history's earlier ids, since the erasure of
+# 0.9.0 finds an entry by its id alone after a rollback. The history's own ids go on far above both.
 _RAISE_IDS = """
-DO $$ BEGIN
+DO $$ DECLARE
+    next_entry bigint = nextval(pg_get_serial_sequence('ringward.history', 'id'));
+    of_rows regclass = pg_get_serial_sequence('ringward.tuples', 'id');
+BEGIN
+    IF next_entry < 1e15 AND next_entry - 1 > coalesce(pg_sequence_last_value(of_rows), 0) THEN
+        PERFORM setval(of_rows, next_entry - 1);
+    END IF;
     EXECUTE format('ALTER TABLE ringward.history ALTER id SET START WITH %s RESTART WITH %s',
-        1e15::bigint, greatest(1e15::bigint, nextval(pg_get_serial_sequence('ringward.history', 'id'))));
+        1e15::bigint, greatest(1e15::bigint, next_entry));
 END $$
 """
 # Roles that may read the history may read the view. The functions can do only what their caller may.
