@@ -150,6 +150,17 @@ def test_documents_keep_their_folder_while_the_bans_of_the_new_one_are_refused(a
     assert (leaks(app), app.allows("ann", 7)) == ([], True)
 
 
+def test_a_comparison_gives_no_grant_to_a_document_whose_folder_may_lack_a_ban(app):
+    receipt = app.commit(CREATION.replace("'cy'", "'*'"))
+    assert settle(app, receipt) == "refused"
+    app.command("run", "--once", code=None)
+    assert (app.wait(receipt), leaks(app), {*reasons(app)}) == (
+        "refused",
+        [],
+        {"folder:new", "document:7", "document:8"},
+    )
+
+
 def test_a_refused_grant_of_a_folder_keeps_no_document_out_of_it(app):
     app.sql("CREATE TABLE viewers (folder text, person text)")
     app.install(FILE + '  - {table: viewers, rows: "folder:{folder}#viewer@user:{person}"}')

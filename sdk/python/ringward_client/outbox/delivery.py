@@ -257,10 +257,11 @@ class Delivery:
         """Yield the faults that follow from other entities."""
         order = LinkOrder(self.database, denials, entities, read.differences)
         yield from order.of_deleted(read.gone, read.links, read_again=lambda: self._rows_of_deleted(read.gone)[1])
-        # A repair writes the bans of all entities first, and looks for missing rows itself.
-        if is_repair:
+        # A repair writes the bans of all entities first. It must only keep the holds of earlier deliveries.
+        if read.marks or not is_repair:
+            yield from order.of_linking(read.wanted, read.marks.values())
+        if is_repair:  # it looks for missing rows itself
             return
-        yield from order.of_linking(read.wanted, read.marks.values())
         removals = [
             one for one in read.differences if one.wanted is None and read.gone.isdisjoint((one.entity, one.subject))
         ]
