@@ -113,6 +113,14 @@ def test_a_cascade_from_a_table_without_triggers_lifts_no_ban(after, ringward_cl
     assert (stored(ringward_client), outbox.status().refused) == (KEPT, {})
 
 
+def test_a_deletion_that_was_refused_lifts_no_ban_either(after, ringward_client, engine):
+    after()
+    drop_triggers(engine, "users")
+    refused = f"INSERT INTO ringward_outbox ({tables.MARK_COLUMNS}) VALUES ('user:eve', 1, true, 1e10, 'why')"
+    run(engine, refused, NO_USER)
+    assert stored(ringward_client) == {BAN, GRANT, *KEPT}
+
+
 def test_such_a_cascade_lifts_a_ban_that_holds_no_grant_back(after, ringward_client, engine):
     outbox = after()
     ringward_client.delete(GRANT)

@@ -83,12 +83,13 @@ def with_foreign_keys(database: Database, removals: Iterable[Difference]) -> lis
 
 
 def _unrecorded_deletions(database: Database, removals: Collection[Difference]) -> list[tuple[Difference, str]]:
-    """Return the removals with each entity or subject that has lost its row, unless that deletion is in the outbox."""
+    """Return the removals with each entity or subject that has lost its row, unless that deletion is on its way."""
     if not removals:
         return []
     named = [(each, each.entity) for each in removals]
     named += ((each, each.subject) for each in with_foreign_keys(database, removals))
     with database.transaction(is_snapshot=True) as transaction:
         missing = without_rows(database, transaction, {name for _, name in named})
-        missing -= {each.entity for each in undelivered_marks(transaction, missing) if each.is_deleted}
+        marks = undelivered_marks(transaction, missing)
+    missing -= {each.entity for each in marks if each.is_deleted and not each.error}
     return [(each, name) for each, name in named if name in missing]
