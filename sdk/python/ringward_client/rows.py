@@ -241,11 +241,11 @@ class StoredRows:
 
     def current_token(self) -> str:
         """Return the snap token of the current state."""
-        return str(self._read_nothing("").snap_token)
+        return str(self._read_nothing().snap_token)
 
     def ensure_readable(self, snap_token: str) -> None:
         """Raise CallFailed unless the node can read at a snap token."""
-        self._read_nothing(snap_token)
+        self._read_nothing(snap_token=snap_token)
 
     def wait_for_read_lease(self) -> None:
         """Wait until the exact answers of all nodes show the rows that have been read."""
@@ -281,9 +281,7 @@ class StoredRows:
 
     def ensure_relations(self, entity_type: str, relations: Sequence[str]) -> None:
         """Raise CallFailed with NOT_FOUND if a rename has dropped one of the relations, or no schema ever had it."""
-        fields = {"filter": {"entity": {"type": entity_type, "ids": ["_"]}}, "relations": relations, "page_size": 1}
-        call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
-        self._run(retried(call, read_policy))
+        self._read_nothing(entity_type, relations=relations)
 
     def relationships(self, cursor: Cursor | None = None, /, **where: object) -> Iterator[Row]:
         """Yield the relationships that match the fields of a ``TupleFilter``, pending ones too."""
@@ -366,8 +364,8 @@ class StoredRows:
             response = self._run(retried(older, write_policy))
         return str(response.snap_token)
 
-    def _read_nothing(self, snap_token: str) -> Any:
-        fields = {"filter": {"entity": {"type": "_", "ids": ["_"]}}, "page_size": 1, "snap_token": snap_token}
+    def _read_nothing(self, entity_type: str = "_", **more: object) -> Any:
+        fields = {"filter": {"entity": {"type": entity_type, "ids": ["_"]}}, "page_size": 1, **more}
         call = self._call("/ringward.v1.Relationships/Read", "ringward.v1.ReadRelationships", **fields)
         return self._run(retried(call._replace(max_staleness="0"), read_policy))
 
