@@ -1,4 +1,4 @@
-"""Evaluates permissions: checks, lookups, list filters and expansions.
+"""Evaluates permissions: checks, lookups, list filters, expansions and lists of grants.
 
 The engine is independent of peers, sockets and storage formats. It reads at one snapshot through ``GraphReader``, and
 uses caches through ``CheckMemory``.
@@ -7,7 +7,7 @@ A *predicate* is a relation, permission or attribute of an entity type, such as 
 at one entity, such as ``doc:1#view``. Each step from a place to one that it refers to takes a *level*, and the *depth*
 of a request limits the levels.
 
-    check/, lookup/, expand.py             answer requests
+    check/, lookup/, grants/, expand.py    answer requests
     plan.py, planner.py, rewrites.py       prepare a schema version for each type of subject
     unions.py                              compiles those rewrites to the flat form that most checks use
     schema_catalog.py                      caches plans, with sizes.py and thread_jobs.py

@@ -12,5 +12,6 @@ snapshot, and errors are never cached. Start at invoker.py, which has the steps 
     evaluator.py                 runs the engine for what the cache lacks
     results.py                   the results of checks, and the port to other nodes
     lookups.py, lookup_cache.py  lookups, list filters and Expand
+    grant_pages.py               divides a list of grants into pages
     own_writes.py                makes stale answers show the writes of this node
 """

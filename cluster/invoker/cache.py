@@ -10,8 +10,8 @@ of the queue it is dropped, unless it was used again or the ghost filter shows t
 
 Answers and sub-checks may each fill the whole cache while the others need no room. Otherwise each gets half, so that
 the many sub-checks never evict what callers ask for. The *windows* of lookups are the candidates for their next pages
-(``lookup_cache.py``). They may use free room too, and up to a quarter of a full cache. Answers and sub-checks then
-divide the rest.
+(``lookup_cache.py``), and a list of grants counts as one. They may use free room too, and up to a quarter of a full
+cache. Answers and sub-checks then divide the rest.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from typing import NamedTuple
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import InvalidationLog
 from ringward.engine.decisions import ANY_ENTITY, MAX_ENTITIES, Decision
+from ringward.engine.grants.values import GrantList
 from ringward.engine.lookup.paging import Window
 from ringward.engine.lookup.traversal import LookupDependencies
 from ringward.engine.records import EntityKey
@@ -225,6 +226,25 @@ class WindowsEntry(NamedTuple):
     size_bytes: int
 
 
+class GrantsEntry(NamedTuple):
+    """A list of grants, or a part of it, with the state at which it was found (``grant_pages.py``).
+
+    Attributes:
+        first: The index of the first of ``found.grants`` in the whole list.
+        length: The length of the whole list.
+        step: See ``CachedWindow``.
+    """
+
+    found: GrantList
+    first: int
+    length: int
+    digest: str
+    snapshot: Snapshot
+    step: int | None
+    log: InvalidationLog
+    size_bytes: int
+
+
 class AnswerCache:
     """Holds the most recently used answers, sub-checks and lookup windows.
 
@@ -240,7 +260,7 @@ class AnswerCache:
         self.max_entries = max_entries
         self.answers = CacheTable(_PROBATION_ANSWERS)
         self.sub_checks = CacheTable(_PROBATION_SUB_CHECKS)
-        self.windows: OrderedDict[CacheKey, WindowsEntry] = OrderedDict()
+        self.windows: OrderedDict[CacheKey, WindowsEntry | GrantsEntry] = OrderedDict()
         self.window_bytes = 0
         self._ghosts = GhostFilter(min(max_bytes // _ENTRY_BYTES, _MAX_GHOSTS))
 
@@ -325,7 +345,7 @@ class AnswerCache:
             self.answers.evict()
         self._shrink()
 
-    def keep_windows(self, key: CacheKey, entry: WindowsEntry) -> None:
+    def keep_windows(self, key: CacheKey, entry: WindowsEntry | GrantsEntry) -> None:
         """Replace the windows of a list."""
         if key in self.windows:
             self.window_bytes -= self.windows.pop(key).size_bytes

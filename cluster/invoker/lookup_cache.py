@@ -119,7 +119,7 @@ class LookupCache:
 
     def _cached(self, key: CacheKey) -> Sequence[CachedWindow]:
         entry = self.cache.windows.get(key)
-        return entry.windows if entry is not None and entry.log is self.log else ()
+        return entry.windows if isinstance(entry, WindowsEntry) and entry.log is self.log else ()
 
     def _key(self, kind: ListKind) -> CacheKey:
         """Return a key that covers the schema version, and every field of the request except its position."""

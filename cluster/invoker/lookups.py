@@ -1,19 +1,24 @@
-"""Answers the requests that are not checks, each at a resolved state: lookups, list filters and expansions."""
+"""Answers requests other than checks, each at a resolved state: lookups, list filters, expansions and grants."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass
+from functools import partial
 from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import AnswerCache, scope_of
 from ringward.cluster.invoker.evaluator import Evaluator, RequestMemory
 from ringward.cluster.invoker.fitted_requests import RequestFitter
+from ringward.cluster.invoker.grant_pages import GrantPage, GrantPages, TakeGrants
 from ringward.cluster.invoker.lookup_cache import LookupCache
 from ringward.cluster.invoker.routing.router import RoutedRequest, Router
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.tenants import Tenants
 from ringward.engine.expand import expand
+from ringward.engine.grants.listing import list_grants
+from ringward.engine.grants.rows import ScheduleReads
+from ringward.engine.grants.values import GrantsRequest
 from ringward.engine.lookup.columns import ColumnCandidates
 from ringward.engine.lookup.entities import lookup_entities
 from ringward.engine.lookup.filters import filter_of
@@ -67,6 +72,21 @@ class Lookups:
         """
         request = await self._fitter.fit(request, at)
         return await expand(self.memory(at, request).reader, at.plan.schema, at.snapshot, request)
+
+    async def grants(
+        self, request: GrantsRequest, at: ResolvedRequest, *, size: int, take: TakeGrants, schedule: ScheduleReads
+    ) -> GrantPage:
+        """Pass the next grants of a permission to ``take``, at most ``size``.
+
+        Raises as ``list_grants`` and ``GrantPages.page``.
+        """
+        request = await self._fitter.fit(request, at)
+        memory = self.memory(at, request)
+        # The head knows only whether there are times now. A token's snapshot may have others.
+        has_times = at.tenant is None or at.tenant.has_times or at.state.is_at_token
+        times = schedule if has_times else None
+        find = partial(list_grants, memory.reader, at.plan, at.snapshot, request, schedule=times, memory=memory)
+        return await GrantPages(self._cache, request, at).page(find, size, take)
 
     async def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Start a lookup of entities.

@@ -12,6 +12,7 @@ from dataclasses import replace
 from itertools import chain
 
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.engine.grants.values import GrantsRequest
 from ringward.model.check import NO_CONTEXT, CheckRequest, Context, Question
 from ringward.model.expand import ExpandRequest
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
@@ -49,6 +50,8 @@ def _translated_fields(request: Request, names: NameTranslation) -> dict[str, ob
     if isinstance(request, SubjectsRequest):
         subject_relation = names.name(request.subject_type, request.subject_relation)
         return {"permission": permission, "subject_relation": subject_relation}
+    if isinstance(request, GrantsRequest) and request.subject:
+        return {"permission": permission, "subject": names.subject(request.subject)}
     return {"permission": permission}
 
 
@@ -88,3 +91,5 @@ def _members_in(request: Request) -> Iterator[tuple[str, str]]:
         yield request.entity.type, request.permission
         if isinstance(request, SubjectsRequest):
             yield request.subject_type, request.subject_relation
+        elif isinstance(request, GrantsRequest) and request.subject:
+            yield request.subject.type, request.subject.relation

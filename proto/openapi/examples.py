@@ -150,6 +150,7 @@ EXAMPLES: Mapping[str, Any] = {
         "subject": _entity("user:max"),
         "columns": ["folder"],
     },
+    "ringward.v1.Grants.List": {"metadata": _METADATA, "entity": _PLAN, "permission": "view", "page_size": 50},
     "ringward.v1.Relationships.Read": {"filter": {"entity": {"type": "document", "ids": ["plan"]}}, "page_size": 50},
     "ringward.v1.Relationships.Count": {"filter": {"entity": {"type": "document"}}, "relations": ["owner", "folder"]},
     "ringward.v1.Bundles.List": {"page_size": 50},

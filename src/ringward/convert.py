@@ -222,11 +222,8 @@ def time_to_proto(time: datetime) -> Timestamp:
     return timestamp
 
 
-class _TimedMessage(Protocol):
-    """A message with a relationship and its times."""
-
-    @property
-    def tuple(self) -> pb.Tuple: ...
+class _PeriodMessage(Protocol):
+    """A message with a start and an end."""
 
     @property
     def starts_at(self) -> Timestamp: ...
@@ -237,7 +234,14 @@ class _TimedMessage(Protocol):
     def HasField(self, field_name: Any, /) -> bool: ...  # noqa: N802 - protobuf's name
 
 
-def period_from_proto(message: _TimedMessage) -> Period:
+class _TimedMessage(_PeriodMessage, Protocol):
+    """A message with a relationship and its times."""
+
+    @property
+    def tuple(self) -> pb.Tuple: ...
+
+
+def period_from_proto(message: _PeriodMessage) -> Period:
     """Return the period between a message's ``starts_at`` and ``ends_at``.
 
     Raises:
@@ -267,7 +271,7 @@ def period_to_proto(period: Period) -> tuple[Timestamp | None, Timestamp | None]
     return start, end
 
 
-def fill_period(message: _TimedMessage, period: Period) -> None:
+def fill_period(message: _PeriodMessage, period: Period) -> None:
     """Set the fields ``starts_at`` and ``ends_at``."""
     if period.starts_at is not None:
         message.starts_at.CopyFrom(Timestamp(seconds=period.starts_at))

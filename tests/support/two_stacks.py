@@ -81,6 +81,7 @@ class TwoStacks:
         self.lookup = LookupService(self.invoker, forwarder)
         self.calls = PeerCalls(
             self.peer.invoker(),
+            storage=storage,
             me=PEER,
             count_received=lambda _: None,
             tracer=self.traces.tracer,

@@ -48,7 +48,7 @@ def test_writes_are_the_rpcs_that_change_what_is_stored():
 def test_checks_are_the_questions_of_all_three_apis():
     checks = {name for name in (*RPCS, *(path[1:] for path in PATHS)) if kind_of(name) == "check"}
     asked = {name[1:] for name, needs in REQUIREMENTS.items() if needs.role is Role.CHECK}
-    assert checks == {*asked, "base.v1.Permission/Expand"}
+    assert checks == {*asked, "base.v1.Permission/Expand", "ringward.v1.Grants/List"}
 
 
 def test_only_health_and_reflection_have_no_kind():

@@ -22,6 +22,7 @@ class Method(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     METHOD_READ_BACK: _ClassVar[Method]
     METHOD_WRITER_STATUS: _ClassVar[Method]
     METHOD_SUBJECT_PERMISSION: _ClassVar[Method]
+    METHOD_GRANTS: _ClassVar[Method]
 METHOD_CHECK: Method
 METHOD_BULK_CHECK: Method
 METHOD_EXPAND: Method
@@ -33,6 +34,7 @@ METHOD_FILTER: Method
 METHOD_READ_BACK: Method
 METHOD_WRITER_STATUS: Method
 METHOD_SUBJECT_PERMISSION: Method
+METHOD_GRANTS: Method
 
 class Asks(_message.Message):
     __slots__ = ("first_id", "requests", "options", "cancellations", "farewell", "terms", "terms_of_requests")

@@ -75,6 +75,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Checks/Decide": _CHECK,
     "/ringward.v1.Lookup/Subjects": _CHECK,
     "/ringward.v1.Lookup/Filter": _CHECK,
+    "/ringward.v1.Grants/List": _READ,
     "/ringward.v1.Relationships/Read": _READ,
     "/ringward.v1.Relationships/Count": _READ,
     "/ringward.v1.Bundles/List": _READ,

@@ -53,6 +53,18 @@ class Period(NamedTuple):
             return None
         return Period(min(starts) if len(starts) == 2 else None, max(ends) if len(ends) == 2 else None)
 
+    def intersection(self, other: Period) -> Period | None:
+        """Return the period in which both hold; None if there is none."""
+        start = max((bound for bound in (self.starts_at, other.starts_at) if bound is not None), default=None)
+        end = min((bound for bound in (self.ends_at, other.ends_at) if bound is not None), default=None)
+        return None if start is not None and end is not None and start >= end else Period(start, end)
+
+    def covers(self, other: Period) -> bool:
+        """Return whether this period holds whenever another does."""
+        if self.starts_at is not None and (other.starts_at is None or other.starts_at < self.starts_at):
+            return False
+        return self.ends_at is None or (other.ends_at is not None and other.ends_at <= self.ends_at)
+
     def next_transition(self, time: float) -> int | None:
         """Return the first start or end after a Unix time; None if there is none."""
         return next((bound for bound in self if bound is not None and bound > time), None)

@@ -181,7 +181,15 @@ class NodeAssembly:
     def _new_cluster(self, view: RingView) -> Cluster:
         health = self._resources.health
         tracer = self._resources.tracer
-        return Cluster(view, self._checks, load=self._load, reach=health.reach, stop=self.drained.set, tracer=tracer)
+        return Cluster(
+            view,
+            self._checks,
+            storage=self._resources.storage,
+            load=self._load,
+            reach=health.reach,
+            stop=self.drained.set,
+            tracer=tracer,
+        )
 
     def _new_services(self, invoker: Invoker) -> Services:
         settings = self._settings

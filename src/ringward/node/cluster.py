@@ -47,7 +47,8 @@ from ringward.node.transports import Transports
 from ringward.transport.addresses import is_every_interface, wanted_address
 
 if TYPE_CHECKING:
-    from ringward.telemetry.tracing import Tracer
+    from ringward.storage.base import Storage
+from ringward.telemetry.tracing import Tracer
 
 log = structlog.get_logger(__name__)
 
@@ -116,6 +117,7 @@ class Cluster:
         view: RingView,
         check_stack: CheckStack,
         *,
+        storage: Storage,
         load: LoadReporter,
         reach: Callable[[NodeStatus], None],
         stop: Callable[[], None],
@@ -156,6 +158,7 @@ class Cluster:
         local = check_stack.invoker()
         calls = PeerCalls(
             local,
+            storage=storage,
             me=me.address,
             count_received=view.placement.count_received,
             on_write=self.router.connected.record_peer_write,

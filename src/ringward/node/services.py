@@ -12,6 +12,7 @@ from ringward.api.rpc.cluster import ClusterService
 from ringward.api.rpc.commit_messages import CommitEncoder, CommitMessages
 from ringward.api.rpc.data import ChangesService, DataService
 from ringward.api.rpc.feed_options import FeedOptions
+from ringward.api.rpc.grants import GrantService
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.lease import LeaseService
 from ringward.api.rpc.permission import LookupService, PermissionService
@@ -79,6 +80,7 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Permission": permission,
             "Checks": permission,
             "Lookup": lookup,
+            "Grants": GrantService(storage, invoker, forwarder),
             "Schema": SchemaService(storage, invoker),
             "Data": data,
             "Changes": ChangesService(data),

@@ -53,7 +53,13 @@ _LONG_RPCS = frozenset(
         "ringward.v1.Lease/Set",
     }
 )
-_CHECK_PREFIXES = ("base.v1.Permission/", "ringward.v1.Checks/", "ringward.v1.Lookup/", "access/v1/")
+_CHECK_PREFIXES = (
+    "base.v1.Permission/",
+    "ringward.v1.Checks/",
+    "ringward.v1.Lookup/",
+    "ringward.v1.Grants/",
+    "access/v1/",
+)
 _WRITE_RPCS = frozenset(
     {
         "base.v1.Bundle/Delete",

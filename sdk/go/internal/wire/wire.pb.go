@@ -235,6 +235,58 @@ func (FeedChange_Operation) EnumDescriptor() ([]byte, []int) {
 	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72, 0}
 }
 
+type Grant_Effect int32
+
+const (
+	Grant_EFFECT_UNSPECIFIED Grant_Effect = 0
+	Grant_EFFECT_GRANT       Grant_Effect = 1
+	Grant_EFFECT_BAN         Grant_Effect = 2
+	Grant_EFFECT_EXCEPTION   Grant_Effect = 3
+)
+
+// Enum value maps for Grant_Effect.
+var (
+	Grant_Effect_name = map[int32]string{
+		0: "EFFECT_UNSPECIFIED",
+		1: "EFFECT_GRANT",
+		2: "EFFECT_BAN",
+		3: "EFFECT_EXCEPTION",
+	}
+	Grant_Effect_value = map[string]int32{
+		"EFFECT_UNSPECIFIED": 0,
+		"EFFECT_GRANT":       1,
+		"EFFECT_BAN":         2,
+		"EFFECT_EXCEPTION":   3,
+	}
+)
+
+func (x Grant_Effect) Enum() *Grant_Effect {
+	p := new(Grant_Effect)
+	*p = x
+	return p
+}
+
+func (x Grant_Effect) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Grant_Effect) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringward_goclient_wire_proto_enumTypes[4].Descriptor()
+}
+
+func (Grant_Effect) Type() protoreflect.EnumType {
+	return &file_ringward_goclient_wire_proto_enumTypes[4]
+}
+
+func (x Grant_Effect) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Grant_Effect.Descriptor instead.
+func (Grant_Effect) EnumDescriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79, 0}
+}
+
 type Attribute struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entity        *Entity                `protobuf:"bytes,1,opt,name=entity,proto3" json:"entity,omitempty"`
@@ -5077,6 +5129,138 @@ func (x *FilterResponse) GetSchemaVersion() string {
 	return ""
 }
 
+type Grant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Entity        *Entity                `protobuf:"bytes,1,opt,name=entity,proto3" json:"entity,omitempty"`
+	Relation      string                 `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
+	Subject       *Subject               `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	Condition     string                 `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
+	Effect        Grant_Effect           `protobuf:"varint,5,opt,name=effect,proto3,enum=ringward.goclient.Grant_Effect" json:"effect,omitempty"`
+	Direct        bool                   `protobuf:"varint,6,opt,name=direct,proto3" json:"direct,omitempty"`
+	Chain         []string               `protobuf:"bytes,7,rep,name=chain,proto3" json:"chain,omitempty"`
+	StartsAt      *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=starts_at,proto3" json:"starts_at,omitempty"`
+	EndsAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ends_at,proto3" json:"ends_at,omitempty"`
+	Partial       bool                   `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
+	Bannable      bool                   `protobuf:"varint,11,opt,name=bannable,proto3" json:"bannable,omitempty"`
+	Required      bool                   `protobuf:"varint,12,opt,name=required,proto3" json:"required,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Grant) Reset() {
+	*x = Grant{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Grant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Grant) ProtoMessage() {}
+
+func (x *Grant) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Grant.ProtoReflect.Descriptor instead.
+func (*Grant) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *Grant) GetEntity() *Entity {
+	if x != nil {
+		return x.Entity
+	}
+	return nil
+}
+
+func (x *Grant) GetRelation() string {
+	if x != nil {
+		return x.Relation
+	}
+	return ""
+}
+
+func (x *Grant) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *Grant) GetCondition() string {
+	if x != nil {
+		return x.Condition
+	}
+	return ""
+}
+
+func (x *Grant) GetEffect() Grant_Effect {
+	if x != nil {
+		return x.Effect
+	}
+	return Grant_EFFECT_UNSPECIFIED
+}
+
+func (x *Grant) GetDirect() bool {
+	if x != nil {
+		return x.Direct
+	}
+	return false
+}
+
+func (x *Grant) GetChain() []string {
+	if x != nil {
+		return x.Chain
+	}
+	return nil
+}
+
+func (x *Grant) GetStartsAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartsAt
+	}
+	return nil
+}
+
+func (x *Grant) GetEndsAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.EndsAt
+	}
+	return nil
+}
+
+func (x *Grant) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *Grant) GetBannable() bool {
+	if x != nil {
+		return x.Bannable
+	}
+	return false
+}
+
+func (x *Grant) GetRequired() bool {
+	if x != nil {
+		return x.Required
+	}
+	return false
+}
+
 type ItemError struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          int32                  `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
@@ -5088,7 +5272,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5284,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5297,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -5147,7 +5331,7 @@ type ItemResult struct {
 
 func (x *ItemResult) Reset() {
 	*x = ItemResult{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5343,7 @@ func (x *ItemResult) String() string {
 func (*ItemResult) ProtoMessage() {}
 
 func (x *ItemResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5356,7 @@ func (x *ItemResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemResult.ProtoReflect.Descriptor instead.
 func (*ItemResult) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ItemResult) GetCan() CheckResult {
@@ -5189,6 +5373,182 @@ func (x *ItemResult) GetError() *ItemError {
 	return nil
 }
 
+type ListGrantsRequest struct {
+	state           protoimpl.MessageState          `protogen:"open.v1"`
+	TenantId        string                          `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	Metadata        *PermissionCheckRequestMetadata `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	Entity          *Entity                         `protobuf:"bytes,3,opt,name=entity,proto3" json:"entity,omitempty"`
+	Permission      string                          `protobuf:"bytes,4,opt,name=permission,proto3" json:"permission,omitempty"`
+	Subject         *Subject                        `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"`
+	Context         *Context                        `protobuf:"bytes,6,opt,name=context,proto3" json:"context,omitempty"`
+	PageSize        uint32                          `protobuf:"varint,7,opt,name=page_size,proto3" json:"page_size,omitempty"`
+	ContinuousToken string                          `protobuf:"bytes,8,opt,name=continuous_token,proto3" json:"continuous_token,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ListGrantsRequest) Reset() {
+	*x = ListGrantsRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGrantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGrantsRequest) ProtoMessage() {}
+
+func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
+func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *ListGrantsRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *ListGrantsRequest) GetMetadata() *PermissionCheckRequestMetadata {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
+
+func (x *ListGrantsRequest) GetEntity() *Entity {
+	if x != nil {
+		return x.Entity
+	}
+	return nil
+}
+
+func (x *ListGrantsRequest) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *ListGrantsRequest) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *ListGrantsRequest) GetContext() *Context {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+func (x *ListGrantsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListGrantsRequest) GetContinuousToken() string {
+	if x != nil {
+		return x.ContinuousToken
+	}
+	return ""
+}
+
+type ListGrantsResponse struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Grants          []*Grant               `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
+	ContinuousToken string                 `protobuf:"bytes,2,opt,name=continuous_token,proto3" json:"continuous_token,omitempty"`
+	Can             CheckResult            `protobuf:"varint,3,opt,name=can,proto3,enum=ringward.goclient.CheckResult" json:"can,omitempty"`
+	SnapToken       string                 `protobuf:"bytes,4,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	SchemaVersion   string                 `protobuf:"bytes,5,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ListGrantsResponse) Reset() {
+	*x = ListGrantsResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListGrantsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListGrantsResponse) ProtoMessage() {}
+
+func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListGrantsResponse.ProtoReflect.Descriptor instead.
+func (*ListGrantsResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *ListGrantsResponse) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
+func (x *ListGrantsResponse) GetContinuousToken() string {
+	if x != nil {
+		return x.ContinuousToken
+	}
+	return ""
+}
+
+func (x *ListGrantsResponse) GetCan() CheckResult {
+	if x != nil {
+		return x.Can
+	}
+	return CheckResult_CHECK_RESULT_UNSPECIFIED
+}
+
+func (x *ListGrantsResponse) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *ListGrantsResponse) GetSchemaVersion() string {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return ""
+}
+
 type LookupSubjectsResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Everyone        bool                   `protobuf:"varint,1,opt,name=everyone,proto3" json:"everyone,omitempty"`
@@ -5202,7 +5562,7 @@ type LookupSubjectsResponse struct {
 
 func (x *LookupSubjectsResponse) Reset() {
 	*x = LookupSubjectsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5214,7 +5574,7 @@ func (x *LookupSubjectsResponse) String() string {
 func (*LookupSubjectsResponse) ProtoMessage() {}
 
 func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5227,7 +5587,7 @@ func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupSubjectsResponse.ProtoReflect.Descriptor instead.
 func (*LookupSubjectsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LookupSubjectsResponse) GetEveryone() bool {
@@ -5276,7 +5636,7 @@ type LostRestriction struct {
 
 func (x *LostRestriction) Reset() {
 	*x = LostRestriction{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5288,7 +5648,7 @@ func (x *LostRestriction) String() string {
 func (*LostRestriction) ProtoMessage() {}
 
 func (x *LostRestriction) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5301,7 +5661,7 @@ func (x *LostRestriction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRestriction.ProtoReflect.Descriptor instead.
 func (*LostRestriction) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *LostRestriction) GetRow() string {
@@ -5338,7 +5698,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5350,7 +5710,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5363,7 +5723,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Precondition) GetKind() isPrecondition_Kind {
@@ -5422,7 +5782,7 @@ type ReadRelationshipsRequest struct {
 
 func (x *ReadRelationshipsRequest) Reset() {
 	*x = ReadRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5794,7 @@ func (x *ReadRelationshipsRequest) String() string {
 func (*ReadRelationshipsRequest) ProtoMessage() {}
 
 func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5807,7 @@ func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReadRelationshipsRequest) GetTenantId() string {
@@ -5511,7 +5871,7 @@ type ReadRelationshipsResponse struct {
 
 func (x *ReadRelationshipsResponse) Reset() {
 	*x = ReadRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5523,7 +5883,7 @@ func (x *ReadRelationshipsResponse) String() string {
 func (*ReadRelationshipsResponse) ProtoMessage() {}
 
 func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5536,7 +5896,7 @@ func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReadRelationshipsResponse) GetRelationships() []*Relationship {
@@ -5579,7 +5939,7 @@ type Relationship struct {
 
 func (x *Relationship) Reset() {
 	*x = Relationship{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5591,7 +5951,7 @@ func (x *Relationship) String() string {
 func (*Relationship) ProtoMessage() {}
 
 func (x *Relationship) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5604,7 +5964,7 @@ func (x *Relationship) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relationship.ProtoReflect.Descriptor instead.
 func (*Relationship) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Relationship) GetTuple() *Tuple {
@@ -5646,7 +6006,7 @@ type RelationshipWrite struct {
 
 func (x *RelationshipWrite) Reset() {
 	*x = RelationshipWrite{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5658,7 +6018,7 @@ func (x *RelationshipWrite) String() string {
 func (*RelationshipWrite) ProtoMessage() {}
 
 func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5671,7 +6031,7 @@ func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationshipWrite.ProtoReflect.Descriptor instead.
 func (*RelationshipWrite) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RelationshipWrite) GetTuple() *Tuple {
@@ -5706,7 +6066,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5718,7 +6078,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5731,7 +6091,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SchemaVersion) GetVersion() string {
@@ -5765,7 +6125,7 @@ type SharedEntity struct {
 
 func (x *SharedEntity) Reset() {
 	*x = SharedEntity{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5777,7 +6137,7 @@ func (x *SharedEntity) String() string {
 func (*SharedEntity) ProtoMessage() {}
 
 func (x *SharedEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5790,7 +6150,7 @@ func (x *SharedEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedEntity.ProtoReflect.Descriptor instead.
 func (*SharedEntity) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SharedEntity) GetEntity() string {
@@ -6214,7 +6574,27 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\n" +
 	"snap_token\x18\x02 \x01(\tR\n" +
 	"snap_token\x12&\n" +
-	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\">\n" +
+	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\"\xd3\x03\n" +
+	"\x05Grant\x12)\n" +
+	"\x06entity\x18\x01 \x01(\v2\x19.ringward.goclient.Entity\x12\x10\n" +
+	"\brelation\x18\x02 \x01(\t\x12+\n" +
+	"\asubject\x18\x03 \x01(\v2\x1a.ringward.goclient.Subject\x12\x11\n" +
+	"\tcondition\x18\x04 \x01(\t\x12/\n" +
+	"\x06effect\x18\x05 \x01(\x0e2\x1f.ringward.goclient.Grant.Effect\x12\x0e\n" +
+	"\x06direct\x18\x06 \x01(\b\x12\r\n" +
+	"\x05chain\x18\a \x03(\t\x128\n" +
+	"\tstarts_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstarts_at\x124\n" +
+	"\aends_at\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\aends_at\x12\x0f\n" +
+	"\apartial\x18\n" +
+	" \x01(\b\x12\x10\n" +
+	"\bbannable\x18\v \x01(\b\x12\x10\n" +
+	"\brequired\x18\f \x01(\b\"X\n" +
+	"\x06Effect\x12\x16\n" +
+	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fEFFECT_GRANT\x10\x01\x12\x0e\n" +
+	"\n" +
+	"EFFECT_BAN\x10\x02\x12\x14\n" +
+	"\x10EFFECT_EXCEPTION\x10\x03\">\n" +
 	"\tItemError\x12\f\n" +
 	"\x04code\x18\x01 \x01(\x05\x12\x0e\n" +
 	"\x06reason\x18\x02 \x01(\t\x12\x13\n" +
@@ -6222,7 +6602,25 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\n" +
 	"ItemResult\x12+\n" +
 	"\x03can\x18\x01 \x01(\x0e2\x1e.ringward.goclient.CheckResult\x12+\n" +
-	"\x05error\x18\x02 \x01(\v2\x1c.ringward.goclient.ItemError\"\xc0\x01\n" +
+	"\x05error\x18\x02 \x01(\v2\x1c.ringward.goclient.ItemError\"\xd9\x02\n" +
+	"\x11ListGrantsRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12C\n" +
+	"\bmetadata\x18\x02 \x01(\v21.ringward.goclient.PermissionCheckRequestMetadata\x12)\n" +
+	"\x06entity\x18\x03 \x01(\v2\x19.ringward.goclient.Entity\x12\x12\n" +
+	"\n" +
+	"permission\x18\x04 \x01(\t\x12+\n" +
+	"\asubject\x18\x05 \x01(\v2\x1a.ringward.goclient.Subject\x12+\n" +
+	"\acontext\x18\x06 \x01(\v2\x1a.ringward.goclient.Context\x12\x1c\n" +
+	"\tpage_size\x18\a \x01(\rR\tpage_size\x12*\n" +
+	"\x10continuous_token\x18\b \x01(\tR\x10continuous_token\"\xdf\x01\n" +
+	"\x12ListGrantsResponse\x12(\n" +
+	"\x06grants\x18\x01 \x03(\v2\x18.ringward.goclient.Grant\x12*\n" +
+	"\x10continuous_token\x18\x02 \x01(\tR\x10continuous_token\x12+\n" +
+	"\x03can\x18\x03 \x01(\x0e2\x1e.ringward.goclient.CheckResult\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x04 \x01(\tR\n" +
+	"snap_token\x12&\n" +
+	"\x0eschema_version\x18\x05 \x01(\tR\x0eschema_version\"\xc0\x01\n" +
 	"\x16LookupSubjectsResponse\x12\x10\n" +
 	"\beveryone\x18\x01 \x01(\b\x12 \n" +
 	"\vsubject_ids\x18\x02 \x03(\tR\vsubject_ids\x12\"\n" +
@@ -6294,227 +6692,242 @@ func file_ringward_goclient_wire_proto_rawDescGZIP() []byte {
 	return file_ringward_goclient_wire_proto_rawDescData
 }
 
-var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
 var file_ringward_goclient_wire_proto_goTypes = []any{
 	(CheckResult)(0),                                   // 0: ringward.goclient.CheckResult
 	(ExpandTreeNode_Operation)(0),                      // 1: ringward.goclient.ExpandTreeNode.Operation
 	(Condition_Operator)(0),                            // 2: ringward.goclient.Condition.Operator
 	(FeedChange_Operation)(0),                          // 3: ringward.goclient.FeedChange.Operation
-	(*Attribute)(nil),                                  // 4: ringward.goclient.Attribute
-	(*AttributeFilter)(nil),                            // 5: ringward.goclient.AttributeFilter
-	(*AttributeReadRequest)(nil),                       // 6: ringward.goclient.AttributeReadRequest
-	(*AttributeReadRequestMetadata)(nil),               // 7: ringward.goclient.AttributeReadRequestMetadata
-	(*AttributeReadResponse)(nil),                      // 8: ringward.goclient.AttributeReadResponse
-	(*BooleanArrayValue)(nil),                          // 9: ringward.goclient.BooleanArrayValue
-	(*BooleanValue)(nil),                               // 10: ringward.goclient.BooleanValue
-	(*Context)(nil),                                    // 11: ringward.goclient.Context
-	(*DataWriteRequest)(nil),                           // 12: ringward.goclient.DataWriteRequest
-	(*DataWriteRequestMetadata)(nil),                   // 13: ringward.goclient.DataWriteRequestMetadata
-	(*DataWriteResponse)(nil),                          // 14: ringward.goclient.DataWriteResponse
-	(*DoubleArrayValue)(nil),                           // 15: ringward.goclient.DoubleArrayValue
-	(*DoubleValue)(nil),                                // 16: ringward.goclient.DoubleValue
-	(*Entity)(nil),                                     // 17: ringward.goclient.Entity
-	(*EntityFilter)(nil),                               // 18: ringward.goclient.EntityFilter
-	(*Expand)(nil),                                     // 19: ringward.goclient.Expand
-	(*ExpandLeaf)(nil),                                 // 20: ringward.goclient.ExpandLeaf
-	(*ExpandTreeNode)(nil),                             // 21: ringward.goclient.ExpandTreeNode
-	(*IntegerArrayValue)(nil),                          // 22: ringward.goclient.IntegerArrayValue
-	(*IntegerValue)(nil),                               // 23: ringward.goclient.IntegerValue
-	(*PermissionBulkCheckRequest)(nil),                 // 24: ringward.goclient.PermissionBulkCheckRequest
-	(*PermissionBulkCheckRequestItem)(nil),             // 25: ringward.goclient.PermissionBulkCheckRequestItem
-	(*PermissionCheckRequest)(nil),                     // 26: ringward.goclient.PermissionCheckRequest
-	(*PermissionCheckRequestMetadata)(nil),             // 27: ringward.goclient.PermissionCheckRequestMetadata
-	(*PermissionCheckResponse)(nil),                    // 28: ringward.goclient.PermissionCheckResponse
-	(*PermissionCheckResponseMetadata)(nil),            // 29: ringward.goclient.PermissionCheckResponseMetadata
-	(*PermissionExpandRequest)(nil),                    // 30: ringward.goclient.PermissionExpandRequest
-	(*PermissionExpandRequestMetadata)(nil),            // 31: ringward.goclient.PermissionExpandRequestMetadata
-	(*PermissionExpandResponse)(nil),                   // 32: ringward.goclient.PermissionExpandResponse
-	(*PermissionLookupEntityRequest)(nil),              // 33: ringward.goclient.PermissionLookupEntityRequest
-	(*PermissionLookupEntityRequestMetadata)(nil),      // 34: ringward.goclient.PermissionLookupEntityRequestMetadata
-	(*PermissionLookupEntityResponse)(nil),             // 35: ringward.goclient.PermissionLookupEntityResponse
-	(*PermissionLookupSubjectRequest)(nil),             // 36: ringward.goclient.PermissionLookupSubjectRequest
-	(*PermissionLookupSubjectRequestMetadata)(nil),     // 37: ringward.goclient.PermissionLookupSubjectRequestMetadata
-	(*PermissionSubjectPermissionRequest)(nil),         // 38: ringward.goclient.PermissionSubjectPermissionRequest
-	(*PermissionSubjectPermissionRequestMetadata)(nil), // 39: ringward.goclient.PermissionSubjectPermissionRequestMetadata
-	(*PermissionSubjectPermissionResponse)(nil),        // 40: ringward.goclient.PermissionSubjectPermissionResponse
-	(*RelationReference)(nil),                          // 41: ringward.goclient.RelationReference
-	(*SchemaWriteRequest)(nil),                         // 42: ringward.goclient.SchemaWriteRequest
-	(*SchemaWriteResponse)(nil),                        // 43: ringward.goclient.SchemaWriteResponse
-	(*StringArrayValue)(nil),                           // 44: ringward.goclient.StringArrayValue
-	(*StringValue)(nil),                                // 45: ringward.goclient.StringValue
-	(*Subject)(nil),                                    // 46: ringward.goclient.Subject
-	(*SubjectFilter)(nil),                              // 47: ringward.goclient.SubjectFilter
-	(*Subjects)(nil),                                   // 48: ringward.goclient.Subjects
-	(*Tenant)(nil),                                     // 49: ringward.goclient.Tenant
-	(*TenantCreateRequest)(nil),                        // 50: ringward.goclient.TenantCreateRequest
-	(*TenantCreateResponse)(nil),                       // 51: ringward.goclient.TenantCreateResponse
-	(*TenantDeleteRequest)(nil),                        // 52: ringward.goclient.TenantDeleteRequest
-	(*TenantDeleteResponse)(nil),                       // 53: ringward.goclient.TenantDeleteResponse
-	(*TenantListRequest)(nil),                          // 54: ringward.goclient.TenantListRequest
-	(*TenantListResponse)(nil),                         // 55: ringward.goclient.TenantListResponse
-	(*Tuple)(nil),                                      // 56: ringward.goclient.Tuple
-	(*TupleFilter)(nil),                                // 57: ringward.goclient.TupleFilter
-	(*Values)(nil),                                     // 58: ringward.goclient.Values
-	(*AddRequest)(nil),                                 // 59: ringward.goclient.AddRequest
-	(*ApplyRequest)(nil),                               // 60: ringward.goclient.ApplyRequest
-	(*ApplyResponse)(nil),                              // 61: ringward.goclient.ApplyResponse
-	(*BackupListSchemasRequest)(nil),                   // 62: ringward.goclient.BackupListSchemasRequest
-	(*BackupListSchemasResponse)(nil),                  // 63: ringward.goclient.BackupListSchemasResponse
-	(*CascadeCount)(nil),                               // 64: ringward.goclient.CascadeCount
-	(*CascadeRequest)(nil),                             // 65: ringward.goclient.CascadeRequest
-	(*CascadeResponse)(nil),                            // 66: ringward.goclient.CascadeResponse
-	(*CascadeSummary)(nil),                             // 67: ringward.goclient.CascadeSummary
-	(*Condition)(nil),                                  // 68: ringward.goclient.Condition
-	(*CountRelationshipsRequest)(nil),                  // 69: ringward.goclient.CountRelationshipsRequest
-	(*CountRelationshipsResponse)(nil),                 // 70: ringward.goclient.CountRelationshipsResponse
-	(*DataFilter)(nil),                                 // 71: ringward.goclient.DataFilter
-	(*DecideResponse)(nil),                             // 72: ringward.goclient.DecideResponse
-	(*Evidence)(nil),                                   // 73: ringward.goclient.Evidence
-	(*ExplainRequest)(nil),                             // 74: ringward.goclient.ExplainRequest
-	(*ExplainResponse)(nil),                            // 75: ringward.goclient.ExplainResponse
-	(*FeedChange)(nil),                                 // 76: ringward.goclient.FeedChange
-	(*FeedCommit)(nil),                                 // 77: ringward.goclient.FeedCommit
-	(*FeedRequest)(nil),                                // 78: ringward.goclient.FeedRequest
-	(*FeedResponse)(nil),                               // 79: ringward.goclient.FeedResponse
-	(*FeedStart)(nil),                                  // 80: ringward.goclient.FeedStart
-	(*FilterRequest)(nil),                              // 81: ringward.goclient.FilterRequest
-	(*FilterResponse)(nil),                             // 82: ringward.goclient.FilterResponse
-	(*ItemError)(nil),                                  // 83: ringward.goclient.ItemError
-	(*ItemResult)(nil),                                 // 84: ringward.goclient.ItemResult
-	(*LookupSubjectsResponse)(nil),                     // 85: ringward.goclient.LookupSubjectsResponse
-	(*LostRestriction)(nil),                            // 86: ringward.goclient.LostRestriction
-	(*Precondition)(nil),                               // 87: ringward.goclient.Precondition
-	(*ReadRelationshipsRequest)(nil),                   // 88: ringward.goclient.ReadRelationshipsRequest
-	(*ReadRelationshipsResponse)(nil),                  // 89: ringward.goclient.ReadRelationshipsResponse
-	(*Relationship)(nil),                               // 90: ringward.goclient.Relationship
-	(*RelationshipWrite)(nil),                          // 91: ringward.goclient.RelationshipWrite
-	(*SchemaVersion)(nil),                              // 92: ringward.goclient.SchemaVersion
-	(*SharedEntity)(nil),                               // 93: ringward.goclient.SharedEntity
-	nil,                                                // 94: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	nil,                                                // 95: ringward.goclient.Values.ValuesEntry
-	(*anypb.Any)(nil),                                  // 96: google.protobuf.Any
-	(*structpb.Struct)(nil),                            // 97: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil),                      // 98: google.protobuf.Timestamp
+	(Grant_Effect)(0),                                  // 4: ringward.goclient.Grant.Effect
+	(*Attribute)(nil),                                  // 5: ringward.goclient.Attribute
+	(*AttributeFilter)(nil),                            // 6: ringward.goclient.AttributeFilter
+	(*AttributeReadRequest)(nil),                       // 7: ringward.goclient.AttributeReadRequest
+	(*AttributeReadRequestMetadata)(nil),               // 8: ringward.goclient.AttributeReadRequestMetadata
+	(*AttributeReadResponse)(nil),                      // 9: ringward.goclient.AttributeReadResponse
+	(*BooleanArrayValue)(nil),                          // 10: ringward.goclient.BooleanArrayValue
+	(*BooleanValue)(nil),                               // 11: ringward.goclient.BooleanValue
+	(*Context)(nil),                                    // 12: ringward.goclient.Context
+	(*DataWriteRequest)(nil),                           // 13: ringward.goclient.DataWriteRequest
+	(*DataWriteRequestMetadata)(nil),                   // 14: ringward.goclient.DataWriteRequestMetadata
+	(*DataWriteResponse)(nil),                          // 15: ringward.goclient.DataWriteResponse
+	(*DoubleArrayValue)(nil),                           // 16: ringward.goclient.DoubleArrayValue
+	(*DoubleValue)(nil),                                // 17: ringward.goclient.DoubleValue
+	(*Entity)(nil),                                     // 18: ringward.goclient.Entity
+	(*EntityFilter)(nil),                               // 19: ringward.goclient.EntityFilter
+	(*Expand)(nil),                                     // 20: ringward.goclient.Expand
+	(*ExpandLeaf)(nil),                                 // 21: ringward.goclient.ExpandLeaf
+	(*ExpandTreeNode)(nil),                             // 22: ringward.goclient.ExpandTreeNode
+	(*IntegerArrayValue)(nil),                          // 23: ringward.goclient.IntegerArrayValue
+	(*IntegerValue)(nil),                               // 24: ringward.goclient.IntegerValue
+	(*PermissionBulkCheckRequest)(nil),                 // 25: ringward.goclient.PermissionBulkCheckRequest
+	(*PermissionBulkCheckRequestItem)(nil),             // 26: ringward.goclient.PermissionBulkCheckRequestItem
+	(*PermissionCheckRequest)(nil),                     // 27: ringward.goclient.PermissionCheckRequest
+	(*PermissionCheckRequestMetadata)(nil),             // 28: ringward.goclient.PermissionCheckRequestMetadata
+	(*PermissionCheckResponse)(nil),                    // 29: ringward.goclient.PermissionCheckResponse
+	(*PermissionCheckResponseMetadata)(nil),            // 30: ringward.goclient.PermissionCheckResponseMetadata
+	(*PermissionExpandRequest)(nil),                    // 31: ringward.goclient.PermissionExpandRequest
+	(*PermissionExpandRequestMetadata)(nil),            // 32: ringward.goclient.PermissionExpandRequestMetadata
+	(*PermissionExpandResponse)(nil),                   // 33: ringward.goclient.PermissionExpandResponse
+	(*PermissionLookupEntityRequest)(nil),              // 34: ringward.goclient.PermissionLookupEntityRequest
+	(*PermissionLookupEntityRequestMetadata)(nil),      // 35: ringward.goclient.PermissionLookupEntityRequestMetadata
+	(*PermissionLookupEntityResponse)(nil),             // 36: ringward.goclient.PermissionLookupEntityResponse
+	(*PermissionLookupSubjectRequest)(nil),             // 37: ringward.goclient.PermissionLookupSubjectRequest
+	(*PermissionLookupSubjectRequestMetadata)(nil),     // 38: ringward.goclient.PermissionLookupSubjectRequestMetadata
+	(*PermissionSubjectPermissionRequest)(nil),         // 39: ringward.goclient.PermissionSubjectPermissionRequest
+	(*PermissionSubjectPermissionRequestMetadata)(nil), // 40: ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	(*PermissionSubjectPermissionResponse)(nil),        // 41: ringward.goclient.PermissionSubjectPermissionResponse
+	(*RelationReference)(nil),                          // 42: ringward.goclient.RelationReference
+	(*SchemaWriteRequest)(nil),                         // 43: ringward.goclient.SchemaWriteRequest
+	(*SchemaWriteResponse)(nil),                        // 44: ringward.goclient.SchemaWriteResponse
+	(*StringArrayValue)(nil),                           // 45: ringward.goclient.StringArrayValue
+	(*StringValue)(nil),                                // 46: ringward.goclient.StringValue
+	(*Subject)(nil),                                    // 47: ringward.goclient.Subject
+	(*SubjectFilter)(nil),                              // 48: ringward.goclient.SubjectFilter
+	(*Subjects)(nil),                                   // 49: ringward.goclient.Subjects
+	(*Tenant)(nil),                                     // 50: ringward.goclient.Tenant
+	(*TenantCreateRequest)(nil),                        // 51: ringward.goclient.TenantCreateRequest
+	(*TenantCreateResponse)(nil),                       // 52: ringward.goclient.TenantCreateResponse
+	(*TenantDeleteRequest)(nil),                        // 53: ringward.goclient.TenantDeleteRequest
+	(*TenantDeleteResponse)(nil),                       // 54: ringward.goclient.TenantDeleteResponse
+	(*TenantListRequest)(nil),                          // 55: ringward.goclient.TenantListRequest
+	(*TenantListResponse)(nil),                         // 56: ringward.goclient.TenantListResponse
+	(*Tuple)(nil),                                      // 57: ringward.goclient.Tuple
+	(*TupleFilter)(nil),                                // 58: ringward.goclient.TupleFilter
+	(*Values)(nil),                                     // 59: ringward.goclient.Values
+	(*AddRequest)(nil),                                 // 60: ringward.goclient.AddRequest
+	(*ApplyRequest)(nil),                               // 61: ringward.goclient.ApplyRequest
+	(*ApplyResponse)(nil),                              // 62: ringward.goclient.ApplyResponse
+	(*BackupListSchemasRequest)(nil),                   // 63: ringward.goclient.BackupListSchemasRequest
+	(*BackupListSchemasResponse)(nil),                  // 64: ringward.goclient.BackupListSchemasResponse
+	(*CascadeCount)(nil),                               // 65: ringward.goclient.CascadeCount
+	(*CascadeRequest)(nil),                             // 66: ringward.goclient.CascadeRequest
+	(*CascadeResponse)(nil),                            // 67: ringward.goclient.CascadeResponse
+	(*CascadeSummary)(nil),                             // 68: ringward.goclient.CascadeSummary
+	(*Condition)(nil),                                  // 69: ringward.goclient.Condition
+	(*CountRelationshipsRequest)(nil),                  // 70: ringward.goclient.CountRelationshipsRequest
+	(*CountRelationshipsResponse)(nil),                 // 71: ringward.goclient.CountRelationshipsResponse
+	(*DataFilter)(nil),                                 // 72: ringward.goclient.DataFilter
+	(*DecideResponse)(nil),                             // 73: ringward.goclient.DecideResponse
+	(*Evidence)(nil),                                   // 74: ringward.goclient.Evidence
+	(*ExplainRequest)(nil),                             // 75: ringward.goclient.ExplainRequest
+	(*ExplainResponse)(nil),                            // 76: ringward.goclient.ExplainResponse
+	(*FeedChange)(nil),                                 // 77: ringward.goclient.FeedChange
+	(*FeedCommit)(nil),                                 // 78: ringward.goclient.FeedCommit
+	(*FeedRequest)(nil),                                // 79: ringward.goclient.FeedRequest
+	(*FeedResponse)(nil),                               // 80: ringward.goclient.FeedResponse
+	(*FeedStart)(nil),                                  // 81: ringward.goclient.FeedStart
+	(*FilterRequest)(nil),                              // 82: ringward.goclient.FilterRequest
+	(*FilterResponse)(nil),                             // 83: ringward.goclient.FilterResponse
+	(*Grant)(nil),                                      // 84: ringward.goclient.Grant
+	(*ItemError)(nil),                                  // 85: ringward.goclient.ItemError
+	(*ItemResult)(nil),                                 // 86: ringward.goclient.ItemResult
+	(*ListGrantsRequest)(nil),                          // 87: ringward.goclient.ListGrantsRequest
+	(*ListGrantsResponse)(nil),                         // 88: ringward.goclient.ListGrantsResponse
+	(*LookupSubjectsResponse)(nil),                     // 89: ringward.goclient.LookupSubjectsResponse
+	(*LostRestriction)(nil),                            // 90: ringward.goclient.LostRestriction
+	(*Precondition)(nil),                               // 91: ringward.goclient.Precondition
+	(*ReadRelationshipsRequest)(nil),                   // 92: ringward.goclient.ReadRelationshipsRequest
+	(*ReadRelationshipsResponse)(nil),                  // 93: ringward.goclient.ReadRelationshipsResponse
+	(*Relationship)(nil),                               // 94: ringward.goclient.Relationship
+	(*RelationshipWrite)(nil),                          // 95: ringward.goclient.RelationshipWrite
+	(*SchemaVersion)(nil),                              // 96: ringward.goclient.SchemaVersion
+	(*SharedEntity)(nil),                               // 97: ringward.goclient.SharedEntity
+	nil,                                                // 98: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	nil,                                                // 99: ringward.goclient.Values.ValuesEntry
+	(*anypb.Any)(nil),                                  // 100: google.protobuf.Any
+	(*structpb.Struct)(nil),                            // 101: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil),                      // 102: google.protobuf.Timestamp
 }
 var file_ringward_goclient_wire_proto_depIdxs = []int32{
-	17,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
-	96,  // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
-	18,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
-	7,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
-	5,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
-	4,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
-	56,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
-	4,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
-	97,  // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
-	13,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
-	56,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
-	4,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
-	17,  // 12: ringward.goclient.Expand.entity:type_name -> ringward.goclient.Entity
-	21,  // 13: ringward.goclient.Expand.expand:type_name -> ringward.goclient.ExpandTreeNode
-	20,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
-	48,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
-	58,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
-	96,  // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
+	18,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
+	100, // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
+	19,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
+	8,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
+	6,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
+	5,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
+	57,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
+	5,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
+	101, // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
+	14,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
+	57,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
+	5,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
+	18,  // 12: ringward.goclient.Expand.entity:type_name -> ringward.goclient.Entity
+	22,  // 13: ringward.goclient.Expand.expand:type_name -> ringward.goclient.ExpandTreeNode
+	21,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
+	49,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
+	59,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
+	100, // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
 	1,   // 18: ringward.goclient.ExpandTreeNode.operation:type_name -> ringward.goclient.ExpandTreeNode.Operation
-	19,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
-	27,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	25,  // 21: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
-	11,  // 22: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
-	17,  // 23: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
-	46,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
-	27,  // 25: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	17,  // 26: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
-	46,  // 27: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 28: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
+	20,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
+	28,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	26,  // 21: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
+	12,  // 22: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
+	18,  // 23: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
+	47,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
+	28,  // 25: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	18,  // 26: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 27: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
+	12,  // 28: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
 	0,   // 29: ringward.goclient.PermissionCheckResponse.can:type_name -> ringward.goclient.CheckResult
-	29,  // 30: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
-	31,  // 31: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
-	17,  // 32: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
-	11,  // 33: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
-	19,  // 34: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
-	34,  // 35: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	46,  // 36: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 37: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
-	37,  // 38: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
-	17,  // 39: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
-	41,  // 40: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
-	11,  // 41: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
-	39,  // 42: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
-	17,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
-	46,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
-	94,  // 46: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	46,  // 47: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
-	98,  // 48: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
-	49,  // 49: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
-	49,  // 50: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
-	17,  // 51: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
-	46,  // 52: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
-	18,  // 53: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
-	47,  // 54: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
-	95,  // 55: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
-	91,  // 56: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	4,   // 57: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
-	87,  // 58: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	71,  // 59: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	91,  // 60: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	4,   // 61: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	98,  // 62: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	92,  // 63: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
-	17,  // 64: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
-	41,  // 65: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
-	93,  // 66: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
-	86,  // 67: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
-	67,  // 68: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
-	64,  // 69: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
+	30,  // 30: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
+	32,  // 31: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
+	18,  // 32: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
+	12,  // 33: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
+	20,  // 34: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
+	35,  // 35: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	47,  // 36: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
+	12,  // 37: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
+	38,  // 38: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
+	18,  // 39: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
+	42,  // 40: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
+	12,  // 41: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
+	40,  // 42: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	18,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
+	12,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
+	98,  // 46: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	47,  // 47: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
+	102, // 48: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
+	50,  // 49: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
+	50,  // 50: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
+	18,  // 51: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
+	47,  // 52: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
+	19,  // 53: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
+	48,  // 54: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
+	99,  // 55: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
+	95,  // 56: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	5,   // 57: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
+	91,  // 58: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	72,  // 59: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	95,  // 60: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	5,   // 61: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	102, // 62: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	96,  // 63: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
+	18,  // 64: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
+	42,  // 65: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
+	97,  // 66: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
+	90,  // 67: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
+	68,  // 68: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
+	65,  // 69: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
 	2,   // 70: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
-	68,  // 71: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
-	57,  // 72: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	57,  // 73: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
-	5,   // 74: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
-	56,  // 75: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
-	84,  // 76: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
-	56,  // 77: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
-	4,   // 78: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
-	27,  // 79: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	17,  // 80: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
-	46,  // 81: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 82: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
+	69,  // 71: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
+	58,  // 72: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	58,  // 73: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
+	6,   // 74: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
+	57,  // 75: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
+	86,  // 76: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
+	57,  // 77: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
+	5,   // 78: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
+	28,  // 79: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	18,  // 80: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 81: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
+	12,  // 82: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
 	0,   // 83: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
-	73,  // 84: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
+	74,  // 84: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
 	3,   // 85: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
-	56,  // 86: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
-	4,   // 87: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
-	98,  // 88: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
-	98,  // 89: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
-	76,  // 90: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
-	77,  // 91: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
-	80,  // 92: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
-	34,  // 93: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	46,  // 94: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
-	11,  // 95: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
-	68,  // 96: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
-	0,   // 97: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
-	83,  // 98: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
-	71,  // 99: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	71,  // 100: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	57,  // 101: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	90,  // 102: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	56,  // 103: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	98,  // 104: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	98,  // 105: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	56,  // 106: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	98,  // 107: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	98,  // 108: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	98,  // 109: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	0,   // 110: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
-	96,  // 111: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
-	112, // [112:112] is the sub-list for method output_type
-	112, // [112:112] is the sub-list for method input_type
-	112, // [112:112] is the sub-list for extension type_name
-	112, // [112:112] is the sub-list for extension extendee
-	0,   // [0:112] is the sub-list for field type_name
+	57,  // 86: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
+	5,   // 87: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
+	102, // 88: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
+	102, // 89: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
+	77,  // 90: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
+	78,  // 91: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
+	81,  // 92: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
+	35,  // 93: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	47,  // 94: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
+	12,  // 95: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
+	69,  // 96: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
+	18,  // 97: ringward.goclient.Grant.entity:type_name -> ringward.goclient.Entity
+	47,  // 98: ringward.goclient.Grant.subject:type_name -> ringward.goclient.Subject
+	4,   // 99: ringward.goclient.Grant.effect:type_name -> ringward.goclient.Grant.Effect
+	102, // 100: ringward.goclient.Grant.starts_at:type_name -> google.protobuf.Timestamp
+	102, // 101: ringward.goclient.Grant.ends_at:type_name -> google.protobuf.Timestamp
+	0,   // 102: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	85,  // 103: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	28,  // 104: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	18,  // 105: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
+	47,  // 106: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
+	12,  // 107: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
+	84,  // 108: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
+	0,   // 109: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
+	72,  // 110: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	72,  // 111: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	58,  // 112: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	94,  // 113: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	57,  // 114: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	102, // 115: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	102, // 116: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	57,  // 117: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	102, // 118: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	102, // 119: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	102, // 120: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 121: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	100, // 122: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	123, // [123:123] is the sub-list for method output_type
+	123, // [123:123] is the sub-list for method input_type
+	123, // [123:123] is the sub-list for extension type_name
+	123, // [123:123] is the sub-list for extension extendee
+	0,   // [0:123] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }
@@ -6545,7 +6958,7 @@ func file_ringward_goclient_wire_proto_init() {
 		(*FeedChange_Tuple)(nil),
 		(*FeedChange_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[83].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[86].OneofWrappers = []any{
 		(*Precondition_MustExist)(nil),
 		(*Precondition_MustNotExist)(nil),
 	}
@@ -6554,8 +6967,8 @@ func file_ringward_goclient_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringward_goclient_wire_proto_rawDesc), len(file_ringward_goclient_wire_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   92,
+			NumEnums:      5,
+			NumMessages:   95,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

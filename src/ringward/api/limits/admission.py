@@ -41,7 +41,11 @@ SLOT_RETRY_S = 1.0
 _ONE_TOKEN = 1 - 1e-6  # one token, less rounding: a client that retries after the advised time must get in
 _MAX_TENANT_CHARACTERS = 128
 _SHED_RPCS = frozenset(
-    {"/base.v1.Permission/Expand", *(rpc for rpc, needs in REQUIREMENTS.items() if needs.role is Role.CHECK)}
+    {
+        "/base.v1.Permission/Expand",
+        "/ringward.v1.Grants/List",
+        *(rpc for rpc, needs in REQUIREMENTS.items() if needs.role is Role.CHECK),
+    }
 )
 """Checks and lookups. Overload refuses no other call, so that revocations get through."""
 

@@ -5,6 +5,7 @@ A client's request reaches a handler only after it is validated, and the caller 
 size.
 
     permission.py, reads.py                        checks, lookups and expansions; reads at one state
+    grants.py                                      the grants and bans that reach a permission
     peer_calls.py                                  the calls that other nodes forward
     data.py, relationships.py, bundle.py           writes, reads and deletes of data; bundles
     writes/                                        validates and completes a change of data

@@ -27,6 +27,7 @@ from google.protobuf.message import DecodeError, Message
 from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
+from ringward.api.rpc.grants import GrantService
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.api.rpc.reads import ReadHandler
 from ringward.cluster.invoker.invoker import Invoker
@@ -46,7 +47,8 @@ from ringward.model.errors import REQUEST_ERRORS, AuthzError, LimitExceeded, Una
 from ringward.model.lookup import PageOf
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as pb
-from ringward.proto.ringward.v1 import lookup_pb2
+from ringward.proto.ringward.v1 import grants_pb2, lookup_pb2
+from ringward.storage.base import Storage
 from ringward.telemetry.spans import Span, error_text, set_span
 
 if TYPE_CHECKING:
@@ -71,6 +73,7 @@ class PeerCalls:
 
     Args:
         invoker: Answers on this node.
+        storage: Has the times of relationships, for lists of grants.
         me: This node's address.
         count_received: See ``Placement``.
         on_write: Called when a peer is about to acknowledge a write.
@@ -81,6 +84,7 @@ class PeerCalls:
         self,
         invoker: Invoker,
         *,
+        storage: Storage,
         me: str,
         count_received: Callable[[str], None],
         on_write: Callable[[], None] = lambda: None,
@@ -99,6 +103,7 @@ class PeerCalls:
             pb.METHOD_SUBJECT_PERMISSION: (public.PermissionSubjectPermissionRequest, permission.all_permissions),
             pb.METHOD_SUBJECTS: (public.PermissionLookupSubjectRequest, lookup.subjects),
             pb.METHOD_FILTER: (lookup_pb2.FilterRequest, lookup.filter),
+            pb.METHOD_GRANTS: (grants_pb2.ListGrantsRequest, GrantService(storage, invoker).list),
         }
         self.tenants = invoker.tenants
         self.count_received = count_received

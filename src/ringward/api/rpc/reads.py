@@ -20,6 +20,7 @@ from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
 from ringward.cluster.invoker.state.state import PeerTerms, State, StateRequest, TokenUse
 from ringward.cluster.peers.forwarding import Forwarder, common_fields, fields_of
 from ringward.cluster.tenants import TenantHead
+from ringward.engine.grants.values import GrantsRequest
 from ringward.model.check import PermissionsRequest
 from ringward.model.current_call import StalenessBound, current_call
 from ringward.model.expand import ExpandRequest
@@ -29,9 +30,10 @@ from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
 from ringward.proto.base.v1 import service_pb2 as public
 from ringward.proto.dispatch.v1 import dispatch_pb2 as dispatch
-from ringward.proto.ringward.v1 import lookup_pb2
+from ringward.proto.ringward.v1 import grants_pb2, lookup_pb2
 
-Read = FilterRequest | ExpandRequest | PermissionsRequest | PageOf[EntitiesRequest] | PageOf[SubjectsRequest]
+_Page = PageOf[EntitiesRequest] | PageOf[SubjectsRequest] | PageOf[GrantsRequest]
+Read = FilterRequest | ExpandRequest | PermissionsRequest | _Page
 
 
 @dataclass(frozen=True)
@@ -129,7 +131,7 @@ def state_request(
     use = TokenUse.AT_LEAST if advances else TokenUse.QUESTION
     if isinstance(asked, FilterRequest):
         use = TokenUse.FILTER
-    elif not advances and isinstance(asked, EntitiesRequest | SubjectsRequest) and asked.beyond:
+    elif not advances and isinstance(asked, EntitiesRequest | SubjectsRequest | GrantsRequest) and asked.beyond:
         use = TokenUse.FURTHER_PAGE
         version = asked.page_version
     return StateRequest(asked.tenant, asked.snap_token, version, bound, terms, use)
@@ -184,13 +186,14 @@ def _message_of(request: Read) -> Message:
         fields |= {"entity": fields_of(wanted.entity), "subject": fields_of(wanted.subject)}
         return public.PermissionSubjectPermissionRequest(**fields)
     fields["permission"] = wanted.permission
-    if isinstance(wanted, ExpandRequest):
-        return public.PermissionExpandRequest(**fields, entity=fields_of(wanted.entity))
+    if isinstance(request, ExpandRequest):
+        return public.PermissionExpandRequest(**fields, entity=fields_of(request.entity))
     if isinstance(wanted, FilterRequest):
         fields["metadata"]["depth"] = wanted.depth
         fields |= {"entity_type": wanted.entity_type, "columns": wanted.columns}
         return lookup_pb2.FilterRequest(**fields, subject=fields_of(wanted.subject))
     assert isinstance(request, PageOf)
+    wanted = request.of
     fields["page_size"] = request.size
     if wanted.beyond:
         fields["continuous_token"] = PageCursor(wanted.snap_token, wanted.page_version, wanted.beyond).token
@@ -198,6 +201,9 @@ def _message_of(request: Read) -> Message:
         fields["subject_reference"] = {"type": wanted.subject_type, "relation": wanted.subject_relation}
         return public.PermissionLookupSubjectRequest(**fields, entity=fields_of(wanted.entity))
     fields["metadata"]["depth"] = wanted.depth
+    if isinstance(wanted, GrantsRequest):
+        subject = wanted.subject and fields_of(wanted.subject)
+        return grants_pb2.ListGrantsRequest(**fields, entity=fields_of(wanted.entity), subject=subject)
     fields["scope"] = {kind: {"data": list(ids)} for kind, ids in wanted.scope.items()}
     return public.PermissionLookupEntityRequest(
         **fields, entity_type=wanted.entity_type, subject=fields_of(wanted.subject)

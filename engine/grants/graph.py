@@ -1,0 +1,279 @@
+"""Finds the places that a permission leads to, level by level, and the relationships and conditions at their ends.
+
+Each place is visited once, which ends cycles. With a subject, only the operands that agree with their operation are
+followed: those that hold if it holds, and those that don't if it doesn't. Behind a ``not`` it is the reverse. So the
+walk enters a ban that does not apply, and finds the exception that lifts it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import chain
+from typing import NamedTuple
+
+from ringward.engine.check.reads import Place
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
+from ringward.engine.grants.checks import SubjectChecks
+from ringward.engine.grants.rows import GrantRows
+from ringward.model.periods import ALWAYS, Period
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.turns import give_way, in_slices
+from ringward.schema.compiled import (
+    Arrow,
+    CompiledSchema,
+    ComputedAttribute,
+    ComputedUserset,
+    Rewrite,
+    RewriteLeaf,
+    RewriteOperator,
+    RuleCall,
+    SetOperation,
+    SubjectArrow,
+    leaves_of,
+    text_of,
+)
+
+_STEPS_PER_SLICE = 200
+
+
+class LeafPosition(NamedTuple):
+    """Where a leaf stands in a permission.
+
+    Attributes:
+        negations: The number of ``not`` that it stands behind. The flags count only within the last of them.
+    """
+
+    negations: int = 0
+    is_partial: bool = False
+    is_bannable: bool = False
+
+    def of_operand(self, operator: RewriteOperator, number: int) -> LeafPosition:
+        """Return the position of an operand of an operation that stands here."""
+        if operator is RewriteOperator.UNION:
+            return self
+        if operator is RewriteOperator.INTERSECTION:
+            return LeafPosition(self.negations, True, self.is_bannable)
+        return LeafPosition(self.negations + 1) if number else LeafPosition(self.negations, self.is_partial, True)
+
+
+class GrantEdge(NamedTuple):
+    """A step from a permission to a place that one of its leaves names.
+
+    Attributes:
+        target: For a rule or ``@type.name``, its name is the text of the leaf.
+        link: The relationship that an arrow follows; None for a step within the entity.
+    """
+
+    position: LeafPosition
+    target: Place
+    link: RelationTuple | None = None
+
+
+class GrantGraph:
+    """What a permission leads to.
+
+    Attributes:
+        edges: The steps from each permission.
+        conditions: The conditions at which steps end, without the attributes that are not true.
+    """
+
+    def __init__(self, schema: CompiledSchema, rows: GrantRows, checks: SubjectChecks | None) -> None:
+        self.edges: dict[Place, list[GrantEdge]] = {}
+        self.conditions: set[Place] = set()
+        self._schema = schema
+        self._rows = rows
+        self._checks = checks
+        self._subjects: dict[Place, Sequence[SubjectRef]] = {}  # of the relations at which steps end
+        self._pending: defaultdict[Place, list[SubjectRef]] = defaultdict(list)  # of both kinds of relation
+        self._links: dict[Place, Sequence[SubjectRef]] = {}  # the subjects of the relations left of a dot
+        self._arrows: defaultdict[Place, list[tuple[Place, LeafPosition, Arrow]]] = defaultdict(
+            list
+        )  # by that relation
+        self._periods: dict[RelationTuple, Period] = {}
+        self._scheduled: set[Place] = set()  # the relations whose times were read
+        self._reached: set[Place] = set()
+        self._permissions: list[Place] = []  # these three are reached, and not yet read
+        self._relations: list[Place] = []
+        self._attributes: list[Place] = []
+
+    def subjects_at(self, place: Place) -> Sequence[SubjectRef]:
+        """Return the subjects of a relation at which steps end, the pending ones last; none for any other place."""
+        return [*self._subjects[place], *self._pending.get(place, ())] if place in self._subjects else ()
+
+    def period_of(self, row: RelationTuple) -> Period:
+        """Return the period of a relationship of the graph, from now on."""
+        return self._periods.get(row, ALWAYS)
+
+    @property
+    def has_periods(self) -> bool:
+        """Whether any relationship of the graph has a start or an end."""
+        return bool(self._periods)
+
+    async def build(self, root: Place) -> None:
+        """Read all that a place leads to. With a subject, the place must allow it."""
+        self._reach(root)
+        # Times are read once for all levels. Another round is needed only if a pending link leads to new places.
+        while self._permissions or self._relations or self._attributes:
+            while self._permissions:
+                await self._visit_level()
+            await self._read_ends()
+            await (self._add_scheduled() if self._checks is None else self._add_ends())
+
+    def _reach(self, place: Place) -> None:
+        if place in self._reached:
+            return
+        self._reached.add(place)
+        definition = self._schema.entities[place[0]]
+        checks = self._checks
+        # A userset is allowed at its own place without any row.
+        if checks and place == checks.subject:
+            return
+        if place[2] in definition.permissions:
+            self._permissions.append(place)
+        elif checks and checks.outcomes[place] != ALLOWED:
+            return
+        elif place[2] in definition.relations:
+            self._relations.append(place)
+        elif place[2] in definition.attributes:
+            self._attributes.append(place)
+        else:
+            self.conditions.add(place)
+
+    async def _visit_level(self) -> None:
+        level = self._permissions
+        self._permissions = []
+        async for places in in_slices(level, _STEPS_PER_SLICE):
+            leaves = [(place, leaf) for place in places for leaf in leaves_of(self._rewrite_at(place))]
+            links = dict.fromkeys((*place[:2], leaf.relation) for place, leaf in leaves if isinstance(leaf, Arrow))
+            self._links |= await self._rows.subjects([link for link in links if link not in self._links])
+            if self._checks:
+                await self._decide(self._checks, leaves)
+            for place in places:
+                await self._visit(place)
+
+    async def _visit(self, place: Place) -> None:
+        self.edges[place] = []
+        outcome = self._checks.outcomes[place] if self._checks else None
+        for position, leaf, wanted in self._followed(place, self._rewrite_at(place), LeafPosition(), outcome):
+            if isinstance(leaf, Arrow):
+                self._arrows[*place[:2], leaf.relation].append((place, position, leaf))
+            for number, (target, link) in enumerate(self._targets(place, leaf), 1):
+                if self._checks is None or self._checks.outcomes[target] == wanted:
+                    self._add_edge(place, GrantEdge(position, target, link))
+                if number % _STEPS_PER_SLICE == 0:
+                    await give_way()
+        await give_way()
+
+    def _add_edge(self, place: Place, edge: GrantEdge) -> None:
+        self.edges[place].append(edge)
+        self._reach(edge.target)
+
+    def _rewrite_at(self, place: Place) -> Rewrite:
+        return self._schema.entities[place[0]].permissions[place[2]]
+
+    def _followed(
+        self, place: Place, rewrite: Rewrite, position: LeafPosition, outcome: Outcome | None
+    ) -> Iterator[tuple[LeafPosition, RewriteLeaf, Outcome | None]]:
+        """Yield the leaves to follow, each with its position and the outcome that its targets must have.
+
+        Args:
+            outcome: That of the rewrite for the subject; None without a subject.
+        """
+        if not isinstance(rewrite, SetOperation):
+            yield position, rewrite, outcome
+            return
+        for number, operand in enumerate(rewrite.operands):
+            inner = position.of_operand(rewrite.operator, number)
+            wanted = outcome if outcome is None or inner.negations == position.negations else ALLOWED - outcome
+            if wanted is None or self._outcome_of(place, operand) == wanted:
+                yield from self._followed(place, operand, inner, wanted)
+
+    def _targets(self, place: Place, leaf: RewriteLeaf) -> Iterator[tuple[Place, RelationTuple | None]]:
+        """Yield the places that a leaf names, each with the relationship that leads there."""
+        entity_type, entity_id, _ = place
+        match leaf:
+            case ComputedUserset(name) | ComputedAttribute(name):
+                yield (entity_type, entity_id, name), None
+            case Arrow(relation, name):
+                links = (entity_type, entity_id, relation)
+                for end in chain(self._links[links], self._pending.get(links, ())):
+                    if self._has_member(end.type, name):
+                        yield (end.type, end.id, name), RelationTuple(entity_type, entity_id, relation, *end)
+            case RuleCall() | SubjectArrow():
+                yield (entity_type, entity_id, text_of(leaf)), None
+
+    def _has_member(self, entity_type: str, name: str) -> bool:
+        return self._schema.entities[entity_type].has_member(name)
+
+    async def _read_ends(self) -> None:
+        relations = self._relations
+        attributes = self._attributes
+        self._relations = []
+        self._attributes = []
+        are_true = await self._rows.are_true(attributes)
+        self.conditions.update(place for place, is_true in zip(attributes, are_true, strict=True) if is_true)
+        checks = self._checks
+        found = await self._rows.subjects(relations, checks.subject if checks else None)
+        if checks:
+            await checks.decide(each for held in found.values() for each in held if each.relation)
+            found = {
+                place: [each for each in held if not each.relation or checks.outcomes[each] == ALLOWED]
+                for place, held in found.items()
+            }
+        self._subjects |= found
+
+    # --- with a subject ---
+
+    async def _decide(self, checks: SubjectChecks, leaves: Sequence[tuple[Place, RewriteLeaf]]) -> None:
+        """Find the outcome of each target of some leaves."""
+        members = [(place, leaf) for place, leaf in leaves if not isinstance(leaf, RuleCall | SubjectArrow)]
+        await checks.decide(target for place, leaf in members for target, _ in self._targets(place, leaf))
+        for place, leaf in leaves:
+            if isinstance(leaf, RuleCall):
+                holds = await self._rows.rule_holds(EntityRef(*place[:2]), leaf)
+                outcome = FAILED if holds is None else ALLOWED if holds else DENIED
+            elif isinstance(leaf, SubjectArrow):
+                own = (leaf.type, checks.subject.id, leaf.name)
+                fits = checks.subject.type == leaf.type and not checks.subject.relation
+                await checks.decide([own] if fits else ())
+                outcome = checks.outcomes[own] if fits else DENIED
+            else:
+                continue
+            checks.outcomes[*place[:2], text_of(leaf)] = outcome
+
+    def _outcome_of(self, place: Place, rewrite: Rewrite) -> Outcome:
+        """Combine the outcomes of the targets of a rewrite; see ``decisions.py``."""
+        assert self._checks, "only a subject has outcomes"
+        if not isinstance(rewrite, SetOperation):
+            return max((self._checks.outcomes[target] for target, _ in self._targets(place, rewrite)), default=DENIED)
+        first, *others = [self._outcome_of(place, operand) for operand in rewrite.operands]
+        if rewrite.operator is RewriteOperator.EXCLUSION:
+            return min(first, ALLOWED - max(others))
+        return max(first, *others) if rewrite.operator is RewriteOperator.UNION else min(first, *others)
+
+    # --- times ---
+
+    async def _add_ends(self) -> None:
+        """Read when the relationships of a subject end. Pending ones give no access, and so are not listed."""
+        rows = [edge.link for edges in self.edges.values() for edge in edges if edge.link]
+        rows += [RelationTuple(*place, *each) for place, held in self._subjects.items() for each in held]
+        self._periods.update(await self._rows.ends(rows))
+
+    async def _add_scheduled(self) -> None:
+        """Read the times in the relations that were reached, and add the pending relationships."""
+        relations = [place for place in {**self._links, **self._subjects} if place not in self._scheduled]
+        self._scheduled.update(relations)
+        found = await self._rows.scheduled(relations)
+        self._periods |= found
+        async for rows in in_slices([*found], _STEPS_PER_SLICE):
+            for row in rows:
+                if found[row].starts_at is not None:
+                    self._add_pending(row)
+
+    def _add_pending(self, row: RelationTuple) -> None:
+        relation = row.entity_relation
+        self._pending[relation].append(row.subject)
+        for place, position, arrow in self._arrows.get(relation, ()):
+            if self._has_member(row.subject_type, arrow.name):
+                self._add_edge(place, GrantEdge(position, (row.subject_type, row.subject_id, arrow.name), row))
