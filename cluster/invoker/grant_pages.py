@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from ringward.cluster.invoker.cache import AnswerCache, CacheKey, GrantsEntry
 from ringward.cluster.invoker.state.snapshot_resolver import ResolvedRequest
+from ringward.engine.decisions import ANY_ENTITY
 from ringward.engine.grants.values import Chain, Grant, GrantList, GrantsRequest
 from ringward.model.check import NO_CONTEXT
 from ringward.model.errors import ErrorCode, InvalidRequest
@@ -110,11 +111,17 @@ class GrantPages:
         # Without a head, only the store knows whether the snapshot has expired.
         if (tenant := self.at.tenant) is None:
             return
+        max_bytes = self.cache.window_share_bytes
         size_bytes = _ENTITY_BYTES * len(found.entities) + 4 * sum(map(len, found.entities))
+        # The entities must leave room for the grants, which are of use without them until the next write.
+        if size_bytes > max_bytes // 2:
+            found = found._replace(entities=(ANY_ENTITY,))
+            size_bytes = 0
+        grant_bytes = _GRANT_BYTES + (_ENTITY_BYTES if ANY_ENTITY in found.entities else 0)
         kept: list[Grant] = []
         async for grants in in_slices(found.grants[first:], _GRANTS_PER_SLICE):
-            more_bytes = sum(_GRANT_BYTES + (len(each.subject.id) if each.subject else 0) for each in grants)
-            if size_bytes + more_bytes > self.cache.window_share_bytes:
+            more_bytes = sum(grant_bytes + (len(each.subject.id) if each.subject else 0) for each in grants)
+            if size_bytes + more_bytes > max_bytes:
                 break
             size_bytes += more_bytes
             kept += grants

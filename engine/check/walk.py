@@ -25,7 +25,7 @@ from ringward.engine.check.reasons import reason_of
 from ringward.engine.decisions import ALLOWED, ANY_ENTITY, DENIED, FAILED, MAX_ENTITIES, Decision, Outcome
 from ringward.engine.rewrites import RuleLeaf
 from ringward.model.check import Question
-from ringward.model.errors import AuthzError, DepthExhausted, LimitExceeded, NotFound
+from ringward.model.errors import AuthzError, DepthExhausted, ExclusionCycle, LimitExceeded, NotFound
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
@@ -320,4 +320,4 @@ def _failure_of(root: SubCheck) -> AuthzError:
         failed = [child for child in gate.operands() if child.outcome == FAILED]
         stack += [child for child in reversed(failed) if child not in visited]
         visited.update(failed)
-    return DepthExhausted(f"{root} depends on its own exclusion; no depth is enough to decide it")
+    return ExclusionCycle(f"{root} depends on its own exclusion; no depth is enough to decide it")

@@ -8,6 +8,7 @@ and their size costs nothing. Whatever concerns a subject's access is decided by
     graph.py     finds the places that the permission leads to, and the rows at their ends
     chains.py    gives each row its effect, flags, period and chain
     rows.py      reads relationships with their periods, and attributes
+    branches.py  finds out which branches hold for a subject
     checks.py    runs the checks of a subject, also without some rows
 
 Start at listing.py.

@@ -14,7 +14,7 @@ from ringward.engine.grants.values import GrantsRequest
 from ringward.engine.plan import Plan
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record
 from ringward.model.check import CheckRequest, Question
-from ringward.model.errors import AuthzError, DepthExhausted, LimitExceeded
+from ringward.model.errors import AuthzError, DepthExhausted, ExclusionCycle, LimitExceeded
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.model.turns import in_slices
@@ -63,7 +63,7 @@ class SubjectChecks:
             request = self._request.with_questions(*questions)
             results = await CheckRun(self._reader, self._plan, self._snapshot, request, self._memory).finish()
             for place, result in zip(some, results, strict=True):
-                if isinstance(result, DepthExhausted | LimitExceeded):
+                if isinstance(result, DepthExhausted | LimitExceeded) and not isinstance(result, ExclusionCycle):
                     raise result.copy()
                 self.outcomes[place] = result.outcome if isinstance(result, Decision) else FAILED
 

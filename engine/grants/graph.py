@@ -8,16 +8,18 @@ walk enters a ban that does not apply, and finds the exception that lifts it.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import chain
 from typing import NamedTuple
 
 from ringward.engine.check.reads import Place
-from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
+from ringward.engine.decisions import ALLOWED, Outcome
+from ringward.engine.grants.branches import BranchOutcomes, agreeing_outcome
 from ringward.engine.grants.checks import SubjectChecks
 from ringward.engine.grants.rows import GrantRows
 from ringward.model.periods import ALWAYS, Period
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.model.turns import give_way, in_slices
 from ringward.schema.compiled import (
     Arrow,
@@ -143,19 +145,22 @@ class GrantGraph:
     async def _visit_level(self) -> None:
         level = self._permissions
         self._permissions = []
+        # Not an attribute, which would be a reference cycle.
+        branches = BranchOutcomes(self._checks, self._rows, self._places) if self._checks else None
         async for places in in_slices(level, _STEPS_PER_SLICE):
             leaves = [(place, leaf) for place in places for leaf in leaves_of(self._rewrite_at(place))]
             links = dict.fromkeys((*place[:2], leaf.relation) for place, leaf in leaves if isinstance(leaf, Arrow))
             self._links |= await self._rows.subjects([link for link in links if link not in self._links])
-            if self._checks:
-                await self._decide(self._checks, leaves)
+            if branches:
+                await branches.decide({place: self._rewrite_at(place) for place in places})
             for place in places:
-                await self._visit(place)
+                await self._visit(place, branches)
 
-    async def _visit(self, place: Place) -> None:
+    async def _visit(self, place: Place, branches: BranchOutcomes | None) -> None:
         self.edges[place] = []
-        outcome = self._checks.outcomes[place] if self._checks else None
-        for position, leaf, wanted in self._followed(place, self._rewrite_at(place), LeafPosition(), outcome):
+        outcome = self._checks.outcomes[place] if self._checks else ALLOWED
+        outcome_of = partial(branches.outcome_of, place) if branches else None
+        for position, leaf, wanted in _followed(self._rewrite_at(place), LeafPosition(), outcome, outcome_of):
             if isinstance(leaf, Arrow):
                 self._arrows[*place[:2], leaf.relation].append((place, position, leaf))
             for number, (target, link) in enumerate(self._targets(place, leaf), 1):
@@ -172,22 +177,8 @@ class GrantGraph:
     def _rewrite_at(self, place: Place) -> Rewrite:
         return self._schema.entities[place[0]].permissions[place[2]]
 
-    def _followed(
-        self, place: Place, rewrite: Rewrite, position: LeafPosition, outcome: Outcome | None
-    ) -> Iterator[tuple[LeafPosition, RewriteLeaf, Outcome | None]]:
-        """Yield the leaves to follow, each with its position and the outcome that its targets must have.
-
-        Args:
-            outcome: That of the rewrite for the subject; None without a subject.
-        """
-        if not isinstance(rewrite, SetOperation):
-            yield position, rewrite, outcome
-            return
-        for number, operand in enumerate(rewrite.operands):
-            inner = position.of_operand(rewrite.operator, number)
-            wanted = outcome if outcome is None or inner.negations == position.negations else ALLOWED - outcome
-            if wanted is None or self._outcome_of(place, operand) == wanted:
-                yield from self._followed(place, operand, inner, wanted)
+    def _places(self, place: Place, leaf: RewriteLeaf) -> list[Place]:
+        return [target for target, _ in self._targets(place, leaf)]
 
     def _targets(self, place: Place, leaf: RewriteLeaf) -> Iterator[tuple[Place, RelationTuple | None]]:
         """Yield the places that a leaf names, each with the relationship that leads there."""
@@ -223,35 +214,6 @@ class GrantGraph:
             }
         self._subjects |= found
 
-    # --- with a subject ---
-
-    async def _decide(self, checks: SubjectChecks, leaves: Sequence[tuple[Place, RewriteLeaf]]) -> None:
-        """Find the outcome of each target of some leaves."""
-        members = [(place, leaf) for place, leaf in leaves if not isinstance(leaf, RuleCall | SubjectArrow)]
-        await checks.decide(target for place, leaf in members for target, _ in self._targets(place, leaf))
-        for place, leaf in leaves:
-            if isinstance(leaf, RuleCall):
-                holds = await self._rows.rule_holds(EntityRef(*place[:2]), leaf)
-                outcome = FAILED if holds is None else ALLOWED if holds else DENIED
-            elif isinstance(leaf, SubjectArrow):
-                own = (leaf.type, checks.subject.id, leaf.name)
-                fits = checks.subject.type == leaf.type and not checks.subject.relation
-                await checks.decide([own] if fits else ())
-                outcome = checks.outcomes[own] if fits else DENIED
-            else:
-                continue
-            checks.outcomes[*place[:2], text_of(leaf)] = outcome
-
-    def _outcome_of(self, place: Place, rewrite: Rewrite) -> Outcome:
-        """Combine the outcomes of the targets of a rewrite; see ``decisions.py``."""
-        assert self._checks, "only a subject has outcomes"
-        if not isinstance(rewrite, SetOperation):
-            return max((self._checks.outcomes[target] for target, _ in self._targets(place, rewrite)), default=DENIED)
-        first, *others = [self._outcome_of(place, operand) for operand in rewrite.operands]
-        if rewrite.operator is RewriteOperator.EXCLUSION:
-            return min(first, ALLOWED - max(others))
-        return max(first, *others) if rewrite.operator is RewriteOperator.UNION else min(first, *others)
-
     # --- times ---
 
     async def _add_ends(self) -> None:
@@ -277,3 +239,21 @@ class GrantGraph:
         for place, position, arrow in self._arrows.get(relation, ()):
             if self._has_member(row.subject_type, arrow.name):
                 self._add_edge(place, GrantEdge(position, (row.subject_type, row.subject_id, arrow.name), row))
+
+
+def _followed(
+    rewrite: Rewrite, position: LeafPosition, outcome: Outcome, outcome_of: Callable[[Rewrite], Outcome] | None
+) -> Iterator[tuple[LeafPosition, RewriteLeaf, Outcome]]:
+    """Yield the leaves to follow, each with its position and the outcome that its targets must have.
+
+    Args:
+        outcome: That of the rewrite for the subject.
+        outcome_of: Returns that of an operand; None without a subject, so that all leaves are followed.
+    """
+    if not isinstance(rewrite, SetOperation):
+        yield position, rewrite, outcome
+        return
+    for number, operand in enumerate(rewrite.operands):
+        wanted = agreeing_outcome(rewrite, number, outcome)
+        if outcome_of is None or outcome_of(operand) == wanted:
+            yield from _followed(operand, position.of_operand(rewrite.operator, number), wanted, outcome_of)

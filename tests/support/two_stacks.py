@@ -8,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
+from ringward.api.rpc.grants import GrantService
 from ringward.api.rpc.peer_calls import PeerCalls
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
@@ -79,6 +80,7 @@ class TwoStacks:
         self.invoker = self.local.invoker(self.routed)
         self.permission = PermissionService(self.invoker, None, forwarder)
         self.lookup = LookupService(self.invoker, forwarder)
+        self.grants = GrantService(storage, self.invoker, forwarder)
         self.calls = PeerCalls(
             self.peer.invoker(),
             storage=storage,

@@ -4,6 +4,7 @@
     ├── InvalidRequest        the caller must change the request
     │   ├── InvalidSchema     … the schema text, at a line and column
     │   ├── DepthExhausted    … or allow a deeper walk
+    │   │   └── ExclusionCycle  … or break the cycle
     │   ├── RuleFailed        … or the data a rule was evaluated over
     │   └── SnapshotExpired   … the token: it is older than the horizon, or of a lost history
     ├── Unauthenticated       the caller must authenticate
@@ -197,6 +198,10 @@ class DepthExhausted(InvalidRequest):
 
     def __init__(self, message: str) -> None:
         super().__init__(message, ErrorCode.DEPTH_NOT_ENOUGH)
+
+
+class ExclusionCycle(DepthExhausted):
+    """A permission depends on its own exclusion, so that no depth is enough."""
 
 
 class RuleFailed(InvalidRequest):

@@ -12,12 +12,14 @@ from structlog.testing import capture_logs
 from ringward.api.checks.batched_call import BatchedCall
 from ringward.api.headers import SNAP_TOKEN
 from ringward.api.rpc import permission
+from ringward.api.rpc.grants import GrantService
 from ringward.api.rpc.pages import cursor_of
 from ringward.api.rpc.permission import LookupService, PermissionService
 from ringward.cluster.hashring.ring import Ring
 from ringward.cluster.invoker.results import NoAnswer
 from ringward.cluster.invoker.routing.route import Route
 from ringward.cluster.member import Member
+from ringward.engine.grants.values import GrantsRequest
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Context, PermissionsRequest, Verdict
 from ringward.model.current_call import (
@@ -239,6 +241,8 @@ READS = [
     ("lookup_subject", PageOf(SubjectsRequest("t1", DOC, "view", "user"), 1)),
     ("lookup_subject", PageOf(SubjectsRequest("t1", DOC, "view", "group", "member"), 5)),
     ("subjects", PageOf(SubjectsRequest("t1", DOC, "view", "user"), 1)),
+    ("list", PageOf(GrantsRequest("t1", DOC, "open", depth=20), 1)),
+    ("list", PageOf(GrantsRequest("t1", EntityRef("doc", "9"), "open", context=CONTEXT, subject=ANN, depth=20), 1)),
 ]
 
 
@@ -253,19 +257,20 @@ async def all_pages(services, name, asked):
 
 @pytest.mark.parametrize("is_gone", [False, True])
 @pytest.mark.parametrize(("name", "asked"), READS)
-async def test_a_read_goes_to_a_node_that_holds_its_tenant(node, name, asked, is_gone):
+async def test_a_read_goes_to_a_node_that_holds_its_tenant(node, storage, name, asked, is_gone):
     node.fails = NoAnswer("gone") if is_gone else None
-    responses = await all_pages((node.permission, node.lookup), name, asked)
+    responses = await all_pages((node.permission, node.lookup, node.grants), name, asked)
     assert len(node.sent) == len(responses)
     assert is_gone or (is_idle(node) and not any(ask.failure for ask, _ in node.sent))
     alone = node.local.invoker()
-    assert responses == await all_pages((PermissionService(alone), LookupService(alone)), name, asked)
+    services = (PermissionService(alone), LookupService(alone), GrantService(storage, alone))
+    assert responses == await all_pages(services, name, asked)
 
 
 @pytest.mark.parametrize(("name", "asked"), READS)
 async def test_a_read_stays_on_a_node_that_holds_its_tenant(node, name, asked):
     node.ring = Ring.of([Member(ME), Member(PEER)])
-    assert await all_pages((node.permission, node.lookup), name, asked)
+    assert await all_pages((node.permission, node.lookup, node.grants), name, asked)
     assert node.sent == []
 
 

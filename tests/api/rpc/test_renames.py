@@ -19,6 +19,8 @@ from ringward.proto.ringward.v1 import (
     undo_pb2,
 )
 from tests.support.client import TENANT, Client, check_request, context, explanation, tuple_message
+from tests.support.database_clock import START
+from tests.support.grant_lists import grant_lines
 from tests.support.insight_calls import SETTINGS, explain, history
 from tests.support.patience import PATIENCE_S
 from tests.support.renamed_schemas import BOTH, LIVE, NEITHER, NEW, OLD
@@ -402,3 +404,18 @@ async def test_a_deleted_tenant_forgets_its_renames(client):
     await client.write_schema(OLD)
     await asyncio.gather(client.write(BAN), client.write(MEMBER))
     assert await stored(client) == ["blocked@eve", "member@eve"]
+
+
+async def test_grants_are_listed_once_under_the_names_of_the_version(client):
+    await apply(client, relationships=[{"tuple": tuple_message(BAN), "ends_at": {"seconds": START + 10**9}}])
+    old = [f"grant {GRANT} direct bannable", f"ban {BAN} direct ..{10**9}"]
+    new = [line.replace("member", "people").replace("blocked", "banned") for line in old]
+    await client.write_schema(LIVE)
+    assert await grant_lines(client, "doc:1#view") == new
+    assert await grant_lines(client, "doc:1#view", metadata={"schema_version": client.old_version}) == old
+    assert await grant_lines(client, "doc:1#blocked") == [new[1].replace("ban ", "grant ")]
+    assert await grant_lines(client, "doc:1#view", "team:x#member") == [f"{new[0]} required"]
+    await client.write_schema(NEW)
+    assert await grant_lines(client, "doc:1#view") == new
+    async with refused(Status.NOT_FOUND, "rename of team#member to people"):
+        await grant_lines(client, "doc:1#view", "team:x#member")
