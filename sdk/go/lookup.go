@@ -121,13 +121,23 @@ func (c *Client) entitiesPage(
 func (c *Client) LookupSubjects(ctx context.Context, kind SubjectType, target Target, options ...QueryOption) (Subjects, error) {
 	q := c.newQuery(options)
 	request := c.subjectsRequest(q, kind, target)
-	for range listAttempts {
-		if found, hasChanged, err := c.listSubjects(ctx, q, request); !hasChanged {
-			return found, err
-		}
+	what := fmt.Sprintf("the subjects of %s:%s#%s", request.Entity.GetType(), request.Entity.GetId(), request.Permission)
+	// If a wildcard starts or ends between two pages, they cannot be joined.
+	agree := func(a, b *wire.LookupSubjectsResponse) bool { return a.Everyone == b.Everyone }
+	pages, err := wholeList(what, agree, func(token string) ([]*wire.LookupSubjectsResponse, string, error) {
+		request.ContinuousToken = token
+		page, err := c.ask[wire.LookupSubjectsResponse](ctx, q, "/ringward.v1.Lookup/Subjects", request)
+		return []*wire.LookupSubjectsResponse{page}, page.GetContinuousToken(), err
+	})
+	if err != nil {
+		return Subjects{}, err
 	}
-	message := fmt.Sprintf("the subjects of %v changed during each of %d attempts to list them", target.AsPermission(), listAttempts)
-	return Subjects{}, &CallFailed{Code: codes.Aborted, Message: message, kind: ErrUnavailable}
+	found := Subjects{Type: kind.Type, Everyone: pages[0].Everyone}
+	for _, page := range pages {
+		found.IDs = append(found.IDs, page.SubjectIds...)
+		found.Excluded = append(found.Excluded, page.ExcludedIds...)
+	}
+	return found, nil
 }
 
 // SubjectsPage returns up to size ids of [Client.LookupSubjects], with a cursor as [Client.EntitiesPage] does.
@@ -156,27 +166,24 @@ func (c *Client) subjectsRequest(q *query, kind SubjectType, target Target) *wir
 	return request
 }
 
-// listSubjects joins all pages. If a wildcard starts or ends between two of them, the list must begin anew.
-func (c *Client) listSubjects(
-	ctx context.Context, q *query, request *wire.PermissionLookupSubjectRequest,
-) (found Subjects, hasChanged bool, err error) {
-	pages, err := Collect(paged(func(token string, _ int) ([]*wire.LookupSubjectsResponse, string, error) {
-		request.ContinuousToken = token
-		page, err := c.ask[wire.LookupSubjectsResponse](ctx, q, "/ringward.v1.Lookup/Subjects", request)
-		return []*wire.LookupSubjectsResponse{page}, page.ContinuousToken, err
-	}))
-	if err != nil {
-		return Subjects{}, request.ContinuousToken != "" && failureIn(err).Reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN", err
-	}
-	found = Subjects{Type: request.SubjectReference.Type, Everyone: pages[0].Everyone}
-	for _, page := range pages {
-		if page.Everyone != found.Everyone {
-			return Subjects{}, true, nil
+// wholeList joins all pages of a list. It starts over if the node refuses a page token, or if agree, which may be nil,
+// rejects the first item together with another.
+func wholeList[T any](what string, agree func(a, b T) bool, fetch func(token string) ([]T, string, error)) ([]T, error) {
+	for range listAttempts {
+		isFurther := false
+		items, err := Collect(paged(func(token string, _ int) ([]T, string, error) {
+			isFurther = token != ""
+			return fetch(token)
+		}))
+		if err != nil && isFurther && failureIn(err).Reason == "ERROR_CODE_INVALID_CONTINUOUS_TOKEN" {
+			continue
 		}
-		found.IDs = append(found.IDs, page.SubjectIds...)
-		found.Excluded = append(found.Excluded, page.ExcludedIds...)
+		if err != nil || agree == nil || !slices.ContainsFunc(items, func(item T) bool { return !agree(items[0], item) }) {
+			return items, err
+		}
 	}
-	return found, false, nil
+	message := fmt.Sprintf("%s changed during each of %d attempts to list them", what, listAttempts)
+	return nil, &CallFailed{Code: codes.Aborted, Message: message, kind: ErrUnavailable}
 }
 
 func (q *query) pageSize(size int) uint32 {

@@ -8,7 +8,7 @@ attributes. The *outbox* copies their changes to Ringward. A *list filter* is an
 
     the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
     operations        operations.py (checks and lookups), data.py, cascade.py, administration.py, watching.py with
-                      feed.py, read_lease.py (waits before success is reported from reads alone)
+                      feed.py, grants.py, read_lease.py (waits before success is reported from reads alone)
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens),
                       idle_timer.py (silent streams)
     tracing           instrumented.py (streams under OpenTelemetry's instrumentation)
@@ -25,6 +25,7 @@ Start at clients.py, then read steps.py and ``check`` in operations.py.
 from .clients import AsyncClient, Client, Tls
 from .declarations import Entity, InvalidDeclaration, Related
 from .errors import CallFailed, Denied, InvalidReference, PreconditionFailed, TooLarge, TooMany, Unavailable
+from .grants import Grant
 from .outbox.reconciliation import TooManyDeletions
 from .values import (
     Attribute,
@@ -69,6 +70,7 @@ __all__ = [
     "Everyone",
     "Expansion",
     "Explanation",
+    "Grant",
     "InvalidDeclaration",
     "InvalidReference",
     "LostPast",

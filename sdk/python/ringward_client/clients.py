@@ -22,6 +22,7 @@ from .connection import (
     keepalive_options,
 )
 from .errors import InvalidReference
+from .grants import grants as list_grants
 from .operations import Scope
 from .pending import Pending, PendingMethod
 from .rows import StoredRows
@@ -196,6 +197,7 @@ class Client(_ClientBase):
     subjects_page = _blocking(operations.subjects_page)
     permissions = _blocking(operations.permissions)
     expand = _blocking(operations.expand)
+    grants = _blocking(list_grants)
     explain = _blocking(operations.explain)
     write = _blocking(data.write)
     add = _blocking(data.add)
@@ -243,6 +245,7 @@ class AsyncClient(_ClientBase):
     subjects_page = _awaited(operations.subjects_page)
     permissions = _awaited(operations.permissions)
     expand = _awaited(operations.expand)
+    grants = _awaited(list_grants)
     explain = _awaited(operations.explain)
     write = _awaited(data.write)
     add = _awaited(data.add)

@@ -101,7 +101,7 @@ def fact_of(holder: Any) -> Relationship | Attribute:
     if not holder.HasField("tuple"):
         return attribute_of(holder.attribute)
     row = holder.tuple
-    return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, _subject_of(row.subject))
+    return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, subject_of(row.subject))
 
 
 def attribute_of(item: Any) -> Attribute:
@@ -116,9 +116,13 @@ def value_of(attribute: Any) -> Any:
 
 def changed_fact_of(change: Any) -> Any:
     """Return the value in a ``FeedChange`` or a ``Relationship``; a relationship has its times."""
-    names = [name for name in ("starts_at", "ends_at") if change.HasField(name)]
-    times: Fields = {name: datetime.fromtimestamp(getattr(change, name).seconds, UTC) for name in names}
-    return replace(fact_of(change), **times)
+    return replace(fact_of(change), **times_of(change))
+
+
+def times_of(found: Any) -> Fields:
+    """Return those of the fields ``starts_at`` and ``ends_at`` that a message has."""
+    names = [name for name in ("starts_at", "ends_at") if found.HasField(name)]
+    return {name: datetime.fromtimestamp(getattr(found, name).seconds, UTC) for name in names}
 
 
 def condition_of(found: Any) -> Condition:
@@ -138,7 +142,7 @@ def expansion_of(node: Any) -> Expansion:
         return Expansion(*of, "attribute", values={node.permission: _unpacked(leaf.value)})
     if leaf.HasField("values"):
         return Expansion(*of, "rule", values={name: _unpacked(each) for name, each in leaf.values.values.items()})
-    return Expansion(*of, "subjects", subjects=tuple(map(_subject_of, leaf.subjects.subjects)))
+    return Expansion(*of, "subjects", subjects=tuple(map(subject_of, leaf.subjects.subjects)))
 
 
 def names_of(names: Iterable[str], argument: str) -> list[str]:
@@ -169,7 +173,8 @@ def _any_subject_fields(subject: Subject) -> Fields:
     return entity_fields(subject)
 
 
-def _subject_of(found: Any) -> Subject:
+def subject_of(found: Any) -> Subject:
+    """Return the value of a ``base.v1.Subject``."""
     if found.relation:
         return SubjectSet(f"{found.type}:{found.id}", found.relation)
     return Everyone(found.type) if found.id == "*" else f"{found.type}:{found.id}"

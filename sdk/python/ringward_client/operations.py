@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any, NamedTuple, TypedDict, Unpack
@@ -34,7 +34,7 @@ _DENIED = 2
 _LOOKUP_ENTITY = "/base.v1.Permission/LookupEntity", "base.v1.PermissionLookupEntity"
 _BULK_ITEMS = 100  # the contract's limit
 _PAGE_SIZE = 1000
-_LIST_ATTEMPTS = 5  # how often ``lookup_subjects`` starts from the first page
+_LIST_ATTEMPTS = 5  # how often ``whole_list`` starts from the first page
 _PAUSES_S = (0.05, 0.2, 0.5, 1.0)  # before each retry
 
 
@@ -83,7 +83,7 @@ def check(scope: Scope, subject: Subject, permission: str, entity: str, **option
     Raises:
         CallFailed: The check cannot be decided.
     """
-    return _check(*_shared_fields(scope, **options), encoding.question_fields(subject, permission, entity))
+    return _check(*shared_fields(scope, **options), encoding.question_fields(subject, permission, entity))
 
 
 def require(scope: Scope, subject: Subject, permission: str, entity: str, **options: Unpack[Options]) -> Steps[None]:
@@ -100,7 +100,7 @@ def check_many(
     Raises:
         CallFailed: One of the checks cannot be decided.
     """
-    scope, shared = _shared_fields(scope, **options)
+    scope, shared = shared_fields(scope, **options)
     questions = [encoding.question_fields(*each) for each in checks]
     verdicts = []
     for start in range(0, len(questions), _BULK_ITEMS):
@@ -125,7 +125,7 @@ def permissions(scope: Scope, subject: Subject, entity: str, **options: Unpack[O
     Raises:
         CallFailed: One of the permissions cannot be decided.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     fields |= {"subject": encoding.subject_fields(subject), "entity": encoding.entity_fields(entity)}
     call = new_call(scope, "/base.v1.Permission/SubjectPermission", "base.v1.PermissionSubjectPermission", **fields)
     call.request.metadata.only_permission = True
@@ -138,7 +138,7 @@ def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options
 
     The API key needs the role ``read``.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     del fields["metadata"]["depth"]
     fields |= {"permission": permission, "entity": encoding.entity_fields(entity)}
     call = new_call(scope, "/base.v1.Permission/Expand", "base.v1.PermissionExpand", **fields)
@@ -180,7 +180,7 @@ def lookup_entities(
     Raises:
         TooMany: There are more ids than the limit.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, page_size=_PAGE_SIZE, **fields)
     count = 0
@@ -212,7 +212,7 @@ def entities_page(
     Args:
         cursor: The cursor of the previous page of the same lookup.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(scope, *_LOOKUP_ENTITY, **_page_fields(size, cursor), **fields)
     page = yield from retried(call, read_policy, scope.read_budget)
@@ -236,7 +236,7 @@ def lookup_filter(
     Raises:
         TooLarge: The filter exceeds a limit of the node.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     fields |= _lookup_fields(subject, permission, entity_type)
     call = new_call(
         scope, "/ringward.v1.Lookup/Filter", "ringward.v1.Filter", columns=encoding.listed(columns), **fields
@@ -292,15 +292,11 @@ def lookup_subjects(
     """Return all subjects of a type that have the permission on the entity; with a relation, the subject sets."""
     call = _subjects_call(scope, (subject_type, relation), permission, entity, options)
     call.request.page_size = _PAGE_SIZE
-    for _ in range(_LIST_ATTEMPTS):
-        call.request.continuous_token = ""
-        pages = yield from _subject_pages(scope, call)
-        if pages:
-            ids = frozenset(each for page in pages for each in page.subject_ids)
-            excluded = frozenset(each for page in pages for each in page.excluded_ids)
-            return Subjects(ids, pages[0].everyone, excluded, type=subject_type)
-    text = f"the subjects with {permission} on {entity} changed during each of {_LIST_ATTEMPTS} attempts to list them"
-    raise Unavailable(text, grpc.StatusCode.ABORTED)
+    # Pages that disagree on ``everyone`` cannot be merged.
+    pages = yield from whole_list(scope, call, f"the subjects with {permission} on {entity}", shared=("everyone",))
+    ids = frozenset(each for page in pages for each in page.subject_ids)
+    excluded = frozenset(each for page in pages for each in page.excluded_ids)
+    return Subjects(ids, pages[0].everyone, excluded, type=subject_type)
 
 
 def subjects_page(
@@ -332,7 +328,7 @@ def explain(
 
     The API key needs the role ``insight``.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     fields |= encoding.question_fields(subject, permission, entity)
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
     answer = yield from retried(call, read_policy, scope.read_budget)
@@ -357,18 +353,32 @@ def _subjects_call(scope: Scope, subjects: tuple[str, str], permission: str, ent
     Args:
         subjects: Their type and relation.
     """
-    scope, fields = _shared_fields(scope, **options)
+    scope, fields = shared_fields(scope, **options)
     fields |= {"entity": encoding.entity_fields(entity), "permission": permission}
     fields["subject_reference"] = dict(zip(("type", "relation"), subjects, strict=True))
     call = new_call(scope, "/ringward.v1.Lookup/Subjects", "base.v1.PermissionLookupSubject", **fields)
     return call._replace(response=message("ringward.v1.LookupSubjectsResponse"))
 
 
-def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
-    """Return all pages, or an empty list if the lookup must start over.
+def whole_list(scope: Scope, call: Call, what: str, *, shared: Sequence[str] = ()) -> Steps[list[Any]]:
+    """Return all pages of a list, and start over if it changes meanwhile.
 
-    That is so if the node refuses a page token, or if the pages disagree on ``everyone`` and so cannot be merged.
+    Args:
+        what: Names the list in the error.
+        shared: The fields that must have one value on all pages.
+
+    Raises:
+        Unavailable: The list has changed during each attempt.
     """
+    for _ in range(_LIST_ATTEMPTS):
+        call.request.continuous_token = ""
+        if pages := (yield from _unchanged_pages(scope, call, shared)):
+            return pages
+    raise Unavailable(f"{what} changed during each of {_LIST_ATTEMPTS} attempts to list them", grpc.StatusCode.ABORTED)
+
+
+def _unchanged_pages(scope: Scope, call: Call, shared: Sequence[str]) -> Steps[list[Any]]:
+    """Return all pages; none if the node refuses a page token, or the pages disagree on a shared field."""
     pages: list[Any] = []
     while not pages or turn_page(call, pages[-1], address=scope.address):
         try:
@@ -377,7 +387,7 @@ def _subject_pages(scope: Scope, call: Call) -> Steps[list[Any]]:
             if not pages or error.reason != "ERROR_CODE_INVALID_CONTINUOUS_TOKEN":
                 raise
             return []
-        if pages[-1].everyone != pages[0].everyone:
+        if any(getattr(pages[-1], name) != getattr(pages[0], name) for name in shared):
             return []
     return pages
 
@@ -430,7 +440,7 @@ def paged[T](scope: Scope, call: Call, items_of: Callable[[Any], Iterable[T]]) -
             return
 
 
-def _shared_fields(
+def shared_fields(
     scope: Scope,
     *,
     context: Mapping[str, object] | None = None,

@@ -16,6 +16,7 @@ from uuid import UUID
 
 from . import clients
 from .errors import InvalidReference
+from .grants import Grant
 from .keys import id_text
 from .operations import Options
 from .pending import Pending
@@ -199,6 +200,17 @@ class _Expand(Protocol[Result_co]):
     ) -> Result_co: ...
 
 
+class _ListGrants(Protocol[Result_co]):
+    def __call__(
+        self,
+        permission: PermissionOfThisType,
+        entity: Reference[PermissionOfThisType],
+        *,
+        subject: Subject = ...,
+        **options: Unpack[Options],
+    ) -> Result_co: ...
+
+
 class _Filter(Protocol):
     def __call__(
         self,
@@ -240,6 +252,7 @@ class TypedClient(clients.Client, Generic[T]):
     entities_page: _EntitiesPage[EntityPage]
     subjects_page: _SubjectsPage[SubjectPage]
     expand: _Expand[Expansion]
+    grants: _ListGrants[list[Grant]]
 
 
 class TypedAsyncClient(clients.AsyncClient, Generic[T]):
@@ -256,6 +269,7 @@ class TypedAsyncClient(clients.AsyncClient, Generic[T]):
     entities_page: _EntitiesPage[Pending[EntityPage]]
     subjects_page: _SubjectsPage[Pending[SubjectPage]]
     expand: _Expand[Pending[Expansion]]
+    grants: _ListGrants[Pending[list[Grant]]]
 
 
 def _match(entity: str, parts: Mapping[str, Any]) -> Match:

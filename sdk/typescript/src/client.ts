@@ -6,6 +6,7 @@ import { type Call, Connection } from "./connection.js";
 import * as decode from "./decode.js";
 import * as encode from "./encode.js";
 import { CallFailed, Denied, TooMany, Unavailable } from "./errors.js";
+import { decodeGrant, type Grant } from "./grants.js";
 import { deniesMissing, OBJECT_ID } from "./missing-ids.js";
 import type {
   ApplyCascadeOptions,
@@ -51,6 +52,7 @@ import { Subjects } from "./values.js";
 import { commits } from "./watch.js";
 
 const LIST_ATTEMPTS = 5;
+const GRANTS_PAGE_SIZE = 10_000; // The maximum, since a list that changes between two pages must begin anew.
 const MIN_CASCADE_TIMEOUT_MS = 300_000; // A client's timeout is meant for checks, and a cascade can take a minute.
 const SCOPE_OPTIONS = ["tenant", "timeoutMs", "background"];
 const CHECK_OPTIONS = ["context", "contextual", "schemaVersion"];
@@ -223,20 +225,11 @@ export class Client<S extends Schema = Schema> {
     const body = { entity: encode.entity(entity), permission, subject_reference: { type, relation: options.relation } };
     const call = this.#questions(options, "relation")("subjects", body);
     if (deniesMissing([body])) return new Subjects(type, new Set(), false, new Set());
-    for (let attempt = 0; attempt < LIST_ATTEMPTS; attempt++) {
-      const pages: decode.Reply[] = [];
-      try {
-        for await (const page of this.#connection.pages(call)) pages.push(page);
-      } catch (error) {
-        if (pages[0] && error instanceof CallFailed && error.reason === "ERROR_CODE_INVALID_CONTINUOUS_TOKEN") continue;
-        throw error;
-      }
-      const everyone = new Set(pages.map((page) => page.get("everyone").boolean()));
-      const ids = (field: string) => new Set(pages.flatMap((page) => page.get(field).strings()));
-      if (everyone.size === 1) return new Subjects(type, ids("subject_ids"), everyone.has(true), ids("excluded_ids"));
-    }
-    const message = `the subjects with ${permission} on ${entity} changed during each of ${LIST_ATTEMPTS} attempts`;
-    throw new Unavailable(message, "ABORTED");
+    const everyone = (page: decode.Reply) => page.get("everyone").boolean();
+    const agree = (pages: decode.Reply[]) => new Set(pages.map(everyone)).size === 1;
+    const pages = await this.#wholeList(call, `the subjects with ${permission} on ${entity}`, agree);
+    const ids = (field: string) => new Set(pages.flatMap((page) => page.get(field).strings()));
+    return new Subjects(type, ids("subject_ids"), pages.every(everyone), ids("excluded_ids"));
   }
 
   /** Returns one page of `lookupSubjects`, with a cursor as in `entitiesPage`. */
@@ -265,6 +258,24 @@ export class Client<S extends Schema = Schema> {
       { depth: undefined },
     );
     return decode.expansion((await this.#connection.send("read", call)).get("tree")) as Expansion<S>;
+  }
+
+  /**
+   * Returns the grants and bans that reach a permission, the nearest first, without expanding groups. With `subject`,
+   * returns only those through which it has access now. Needs the role `read`.
+   */
+  async grants<E extends Entity<S>>(
+    permission: Permission<S, TypeOf<S, E>>,
+    entity: E,
+    options: CheckOptions<S> & { subject?: Subject<S> } = {},
+  ): Promise<Grant<S>[]> {
+    // An undefined subject is an error: it may come from a missing user, and would list the grants of everyone.
+    const subject = "subject" in options && { subject: encode.subject(options.subject) };
+    const body = { entity: encode.entity(entity), permission, ...subject, page_size: GRANTS_PAGE_SIZE };
+    const call = this.#questions(options, "subject")("grants", body);
+    if (deniesMissing([body])) return [];
+    const pages = await this.#wholeList(call, `the grants of ${permission} on ${entity}`);
+    return pages.flatMap((page) => page.get("grants").list().map(decodeGrant)) as Grant<S>[];
   }
 
   /** Returns why a check is allowed or denied. Needs the role `insight`. */
@@ -439,6 +450,21 @@ export class Client<S extends Schema = Schema> {
     withKeys(options, ["signal"]);
     const call = { path: "list", body: {}, timeoutMs: this.#timeoutMs, signal: options.signal };
     for await (const page of this.#connection.pages(call)) yield* page.get("tenants").list().map(decode.tenant);
+  }
+
+  /** Returns all pages of a list. Starts over if the node refuses a page token, or the pages don't agree. */
+  async #wholeList(call: Call, what: string, agree = (_pages: decode.Reply[]) => true): Promise<decode.Reply[]> {
+    for (let attempt = 0; attempt < LIST_ATTEMPTS; attempt++) {
+      const pages: decode.Reply[] = [];
+      try {
+        for await (const page of this.#connection.pages(call)) pages.push(page);
+      } catch (error) {
+        if (pages[0] && error instanceof CallFailed && error.reason === "ERROR_CODE_INVALID_CONTINUOUS_TOKEN") continue;
+        throw error;
+      }
+      if (agree(pages)) return pages;
+    }
+    throw new Unavailable(`${what} changed during each of ${LIST_ATTEMPTS} attempts`, "ABORTED");
   }
 
   #change(path: string, body: object | undefined, options: ChangeOptions): Promise<decode.Reply> {

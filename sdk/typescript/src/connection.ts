@@ -76,7 +76,7 @@ export class Connection {
   async *pages(call: Call): AsyncGenerator<Reply, void> {
     let token = "";
     do {
-      const body = { ...call.body, page_size: PAGE_SIZE, continuous_token: token };
+      const body = { page_size: PAGE_SIZE, ...call.body, continuous_token: token };
       const page = await this.send("read", { ...call, body });
       const next = page.get("continuous_token").string();
       if (next && next === token) throw new CallFailed(`the node repeats a page of ${call.path}`, "DATA_LOSS");

@@ -111,14 +111,17 @@ export function fact(reply: Reply): Relationship | Attribute {
 
 export function relationship(reply: Reply): Relationship {
   const tuple = reply.get("tuple");
-  const [startsAt, endsAt] = [reply.optional("starts_at")?.date(), reply.optional("ends_at")?.date()];
   return {
     entity: entity(tuple.get("entity")),
     relation: tuple.get("relation").string(),
     subject: subject(tuple.get("subject")),
-    ...(startsAt && { startsAt }),
-    ...(endsAt && { endsAt }),
+    ...times(reply),
   };
+}
+
+export function times(reply: Reply): { startsAt?: Date; endsAt?: Date } {
+  const [startsAt, endsAt] = [reply.optional("starts_at")?.date(), reply.optional("ends_at")?.date()];
+  return { ...(startsAt && { startsAt }), ...(endsAt && { endsAt }) };
 }
 
 export function attribute(reply: Reply): Attribute {
@@ -216,11 +219,11 @@ function typed(reply: Reply): Pick<Required<Attribute>, "value" | "kind"> {
   };
 }
 
-function entity(reply: Reply): string {
+export function entity(reply: Reply): string {
   return `${reply.get("type").string()}:${reply.get("id").string()}`;
 }
 
-function subject(reply: Reply): Subject {
+export function subject(reply: Reply): Subject {
   const relation = reply.get("relation").string();
   if (relation) return new SubjectSet(entity(reply), relation);
   return reply.get("id").value === "*" ? new Everyone(reply.get("type").string()) : entity(reply);

@@ -11,6 +11,7 @@ export {
   TooMany,
   Unavailable,
 } from "./errors.js";
+export type { Grant } from "./grants.js";
 export type * from "./options.js";
 export type {
   AttributeKind,

@@ -62,6 +62,10 @@ const operations: Record<string, (request: Json) => unknown> = {
     client.subjectsPage(r.subject_type, r.permission, r.entity, { ...options(r), size: r.size, cursor: r.cursor }),
   permissions: (r) => client.permissions(subject(r.subject), r.entity, options(r)),
   expand: (r) => client.expand(r.permission, r.entity, options(r)).then(plainExpansion),
+  async grants(r) {
+    const of = "subject" in r && { subject: subject(r.subject ?? undefined) };
+    return (await client.grants(r.permission, r.entity, { ...options(r), ...of })).map(plainGrant);
+  },
   relationships: async (r) => (await all(client.relationships(readFilter(r), readOptions(r)))).map(plainFact),
   count: (r) => client.count(readFilter(r), readOptions(r)),
   attributes: async (r) => (await all(client.attributes(r.entity, readOptions(r)))).map(plainFact),
@@ -149,9 +153,18 @@ function plainExpansion(found: rw.Expansion): object {
   return "subjects" in found ? { ...found, subjects: found.subjects.map(plainSubject) } : found;
 }
 
+function plainGrant({ startsAt, endsAt, subject, ...others }: rw.Grant): object {
+  const times = { starts_at: seconds(startsAt), ends_at: seconds(endsAt) };
+  const source = { relation: others.relation ?? "", condition: others.condition ?? "" };
+  return { ...others, ...source, subject: subject && plainSubject(subject), ...times };
+}
+
+function seconds(date?: Date): number | undefined {
+  return date && date.getTime() / 1000;
+}
+
 function plainFact(fact: rw.Relationship | rw.Attribute): object {
   if ("name" in fact) return { entity: fact.entity, attribute: fact.name, value: fact.value };
-  const seconds = (date?: Date) => date && date.getTime() / 1000;
   const times = { starts_at: seconds(fact.startsAt), ends_at: seconds(fact.endsAt) };
   return { entity: fact.entity, relation: fact.relation, subject: plainSubject(fact.subject), ...times };
 }

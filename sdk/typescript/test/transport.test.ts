@@ -44,6 +44,7 @@ test("no method takes a foreign 200 response for an answer", async () => {
       client.subjectsPage("user", "view", "doc:1", { size: 1 }),
       client.permissions("user:ann", "doc:1"),
       client.expand("view", "doc:1"),
+      client.grants("view", "doc:1"),
       client.count(),
       client.write(GRANT),
       client.add(GRANT),

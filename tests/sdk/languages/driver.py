@@ -101,6 +101,10 @@ class Driver:
     def expand(self, permission, entity, **options):
         return plain_expansion(self.client.expand(permission, entity, **options_of(options)))
 
+    def grants(self, permission, entity, **options):
+        of = {"subject": subject_of(options.pop("subject"))} if "subject" in options else {}
+        return [*map(plain_grant, self.client.grants(permission, entity, **of, **options_of(options)))]
+
     def relationships(self, entity=None, relation=None, subject=None, relations=None, **options):
         """options: id_prefix, snap_token and max_staleness."""
         names = relation if relations is None else relations
@@ -215,6 +219,11 @@ def plain_expansion(found):
         "children": [*map(plain_expansion, found.children)],
         "subjects": [*map(plain_subject, found.subjects)],
     }
+
+
+def plain_grant(grant):
+    names = ("condition", "effect", "direct", "chain", "partial", "bannable", "required")
+    return plain_fact(grant) | {name: getattr(grant, name) for name in names}
 
 
 def time_of(seconds):

@@ -126,6 +126,53 @@ scenarios:
     - {expand: {<<: *plan, permission: public}, gives: {operator: attribute, values: {public: false}}}
     - {expand: {<<: *plan, permission: view}, faults: [empty], fails: {code: $any}}
 
+  grants:
+    - write_schema:
+        schema: |
+          entity user {}
+          entity team { relation member @user }
+          entity document {
+            relation parent @document
+            relation owner @user
+            relation viewer @user @user:* @team#member
+            relation blocked @user
+            relation pardoned @user
+            attribute public boolean
+            permission view = (owner or viewer or (parent.owner and public)) not (blocked not pardoned)
+          }
+    - write:
+        facts:
+          - *team_views
+          - &pending_wildcard {<<: *all_view, starts_at: 4000000000, ends_at: 4100000000}
+          - {<<: *plan, relation: parent, subject: "document:all"}
+          - {<<: *plan, attribute: public, value: true, kind: boolean}
+          - &parent_owner {<<: *ann_owns, entity: "document:all"}
+          - &bob_is_blocked {<<: *bob_owns, relation: blocked}
+          - &bob_is_pardoned {<<: *bob_owns, relation: pardoned}
+    - connect: {token: a-key-for-reads-only}
+    - grants: &plan_view {<<: *plan, permission: view}
+      calls: 1
+      gives:
+        - {<<: *team_views, effect: grant, direct: true, chain: [], condition: "", ends_at: null, required: false}
+        - {<<: *pending_wildcard, bannable: true}
+        - {<<: *plan, condition: public, relation: "", subject: null, effect: grant, partial: true}
+        - {<<: *bob_is_blocked, effect: ban}
+        - {<<: *bob_is_pardoned, effect: exception, partial: false, bannable: false}
+        - {<<: *parent_owner, direct: false, chain: ["document:plan#parent@document:all"]}
+    - {grants: *ann, gives: [{condition: public}, {<<: *parent_owner, required: true}]}
+    - {grants: *bob, gives: []}
+    - {grants: {<<: *bob, contextual: [*bob_owns]}, gives: [{<<: *bob_owns, required: true}, {<<: *bob_is_pardoned, required: true}]}
+    - {grants: {<<: *ann, subject: "usr:ann"}, fails: {code: NOT_FOUND, outside_schema: true}, says: usr}
+    - {grants: {<<: *ann, subject: ""}, fails: InvalidReference, calls: 0}
+    - {grants: *plan_view, faults: [empty], fails: {code: $any}}
+    - connect: {token: a-key-for-checks-only}
+    - {grants: *plan_view, fails: {code: PERMISSION_DENIED}}
+
+  a long list of grants:
+    - each: [a, b, c, d, e, f, g, h, i, j, k]
+      write: {facts: {repeat: 1000, of: {<<: *ann_owns, subject: "user:$each$n"}}}
+    - {grants: {<<: *plan, permission: edit}, gives: {repeat: 11000, of: {relation: owner}}, calls: 2}
+
   cursors:
     - write: {facts: {repeat: 4, of: {<<: *ann_owns, entity: "document:$n"}}}
     - write: {facts: {repeat: 3, of: {<<: *ann_owns, subject: "user:$n"}}}

@@ -260,6 +260,13 @@ func ask(ctx context.Context, c *ringward.Client, r request) (any, error) {
 	case "expand":
 		found, err := c.Expand(ctx, target(*r.Entity), options...)
 		return plainExpansion(found), err
+	case "grants":
+		if r.Subject == nil {
+			found, err := c.Grants(ctx, target(*r.Entity), options...)
+			return mapped(found, plainGrant), err
+		}
+		found, err := c.GrantsOf(ctx, subject, target(*r.Entity), options...)
+		return mapped(found, plainGrant), err
 	case "entities_page":
 		page, err := c.EntitiesPage(ctx, subject, lookup, r.Size, r.Cursor, options...)
 		return object{"ids": page.IDs, "cursor": page.Cursor}, err

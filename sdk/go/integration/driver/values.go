@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"maps"
 	"strings"
 	"time"
 
@@ -145,6 +146,19 @@ func plainExpansion(e ringward.Expansion) object {
 		"entity": e.Entity.String(), "permission": e.Permission, "operator": e.Operator, "values": e.Values,
 		"children": mapped(e.Children, plainExpansion), "subjects": mapped(e.Subjects, plainSubject),
 	}
+}
+
+func plainGrant(g ringward.Grant) object {
+	plain := object{
+		"entity": g.Entity.String(), "relation": g.Relation, "condition": g.Condition, "effect": g.Effect, "chain": g.Chain,
+		"direct": g.Direct, "partial": g.Partial, "bannable": g.Bannable, "required": g.Required,
+	}
+	if g.Subject != nil {
+		maps.Copy(plain, plainFact(ringward.Relationship{
+			Entity: g.Entity, Relation: g.Relation, Subject: g.Subject, StartsAt: g.StartsAt, EndsAt: g.EndsAt,
+		}))
+	}
+	return plain
 }
 
 func plainCondition(c ringward.Condition) object {

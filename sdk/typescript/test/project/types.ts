@@ -40,6 +40,7 @@ db.integers.findMany({
 authz.permissions(user, doc).then((can) => can.review satisfies boolean);
 authz.permissions(user, either).then((can) => can.view);
 authz.expand("review", doc, { maxStalenessMs: 500 });
+authz.grants("review", doc, { subject: "user:ann" });
 authz.entitiesPage(user, "review", "document", { size: 10, cursor: id });
 authz.subjectsPage("team", "review", doc, { size: 10, relation: "member" });
 authz.count({ entity: "document", idPrefix: id, relations: ["owner", "viewer"], subject: user }, { snapToken: id });
