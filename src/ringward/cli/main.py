@@ -54,6 +54,7 @@ _COMMANDS_BY_TASK = {
         "check": "ringward.cli.node_commands.questions:check",
         "lookup": "ringward.cli.node_commands.questions:lookup",
         "filter": "ringward.cli.node_commands.questions:list_filter",
+        "grants": "ringward.cli.node_commands.grants:grants",
         "tenant": "ringward.cli.node_commands.tenant:tenant",
     },
     "Investigate and correct": {

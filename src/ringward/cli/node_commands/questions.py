@@ -97,7 +97,7 @@ def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
     )
 
 
-def _question_options[F: Callable[..., Any]](command: F) -> F:
+def question_options[F: Callable[..., Any]](command: F) -> F:
     """Add the options that checks and lookups share."""
     version = click.option("--schema-version", default="", metavar="VERSION", help="Else the latest.")
     explanation = "Answer at the state of this snap token, without later revocations."
@@ -107,7 +107,7 @@ def _question_options[F: Callable[..., Any]](command: F) -> F:
 
 @click.command(cls=ClientCommand, epilog=_CHECK_EPILOG, short_help="Ask whether a subject may do something.")
 @click.argument("texts", nargs=-1, required=True, metavar="QUESTION...")
-@_question_options
+@question_options
 @as_of_option
 @output_option
 def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> None:
@@ -137,7 +137,7 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
 
 @click.command(cls=ClientCommand, epilog=_LOOKUP_EPILOG, short_help="List entities, subjects or permissions.")
 @click.argument("texts", nargs=-1, required=True, metavar="QUESTION")
-@_question_options
+@question_options
 @as_of_option
 @list_output_option
 def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> None:
@@ -169,7 +169,7 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
     metavar="NAME",
     help="A relation or attribute that the rows have. May be given often.",
 )
-@_question_options
+@question_options
 @output_option
 def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], output: str, **given: Any) -> None:
     """Print the condition that selects the rows on which a subject has a permission.

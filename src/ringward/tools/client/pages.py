@@ -13,6 +13,7 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2, insight_pb2
 from ringward.proto.ringward.v1.bundles_pb2 import BundleListRequest, BundleListResponse
+from ringward.proto.ringward.v1.grants_pb2 import ListGrantsRequest, ListGrantsResponse
 from ringward.proto.ringward.v1.lookup_pb2 import LookupSubjectsResponse
 from ringward.proto.ringward.v1.relationships_pb2 import ReadRelationshipsRequest, ReadRelationshipsResponse
 from ringward.sdk.steps import Call, turn_page
@@ -26,6 +27,7 @@ PagedRequest = (
     | backup_pb2.BackupListTenantsRequest
     | backup_pb2.BackupListSchemasRequest
     | BundleListRequest
+    | ListGrantsRequest
     | ReadRelationshipsRequest
     | insight_pb2.HistoryRequest
     | pb.SchemaListRequest
@@ -42,6 +44,7 @@ def pages[
         backup_pb2.BackupListTenantsResponse,
         backup_pb2.BackupListSchemasResponse,
         BundleListResponse,
+        ListGrantsResponse,
         ReadRelationshipsResponse,
         insight_pb2.HistoryResponse,
         pb.SchemaListResponse,
