@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from importlib import import_module
 from itertools import groupby
 from math import inf, isinf
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import grpc
 
@@ -121,11 +121,6 @@ def differences(wanted: Iterable[Row], stored: Iterable[Row]) -> list[Difference
     found = [Difference(*key, None, value) for key, value in theirs.items() if key not in ours]
     found += (Difference(*key, value, theirs.get(key)) for key, value in ours.items() if theirs.get(key) != value)
     return sorted(found, key=lambda each: each[:2])
-
-
-def fits_one_call(found: Collection[Difference]) -> bool:
-    """Return whether a repair sends the differences in one request."""
-    return len(found) <= _CHANGES_PER_CALL
 
 
 class Comparison:
@@ -256,15 +251,14 @@ class StoredRows:
         call = self._call("/base.v1.Schema/Read", "base.v1.SchemaRead", metadata={})
         return self._run(retried(call, read_policy)).schema
 
-    def members(self) -> set[str]:
-        """Return the relations and attributes of the newest schema, as ``type.name``; none if there is no schema."""
+    def definitions(self) -> Collection[Any]:
+        """Return the entity definitions of the newest schema; none if there is no schema."""
         try:
-            definitions = self.schema().entity_definitions.values()
+            return [*self.schema().entity_definitions.values()]
         except CallFailed as error:
             if error.code is not grpc.StatusCode.NOT_FOUND:
                 raise
-            return set()
-        return {f"{each.name}.{name}" for each in definitions for name in (*each.relations, *each.attributes)}
+            return ()
 
     def schema_text(self) -> str:
         """Return the text of the newest schema; empty if there is none."""
@@ -311,7 +305,7 @@ class StoredRows:
         reason: str,
         not_after: Callable[[], float],
         on_write: Callable[[str], object] = lambda _: None,
-        splits_entities: bool = True,
+        keeps: Literal["rows", "entities", "all"] = "rows",
     ) -> Iterator[tuple[Difference, str]]:
         """Write the wanted rows, and yield those that the node refuses, each with the reason.
 
@@ -320,9 +314,9 @@ class StoredRows:
         Args:
             not_after: Called before each request. Returns the Unix time after which the node must not apply it.
             on_write: Called with the snap token of each applied request.
-            splits_entities: If False, yield all rows of an entity that cannot change in one transaction.
+            keeps: What changes in one transaction or not at all. If it cannot, all its rows are yielded.
         """
-        pending = [*_parts(found, _CHANGES_PER_CALL, splits_entities)][::-1]
+        pending = [*_parts(found, _CHANGES_PER_CALL, keeps)][::-1]
         while pending:
             part = pending.pop()
             if len(part) > _CHANGES_PER_CALL:
@@ -334,7 +328,7 @@ class StoredRows:
                 if not _is_refusal(error):
                     raise
                 # One bad row fails the whole request. Bisect to find it, so that the others are still written.
-                halves = [*_parts(part, max(len(part) // 2, 1), splits_entities)]
+                halves = [*_parts(part, max(len(part) // 2, 1), keeps)]
                 if len(halves) > 1:
                     pending += halves[::-1]
                 else:
@@ -384,14 +378,14 @@ class StoredRows:
                 return
 
 
-def _parts(found: Sequence[Difference], size: int, splits_entities: bool) -> Iterator[Sequence[Difference]]:
-    """Yield parts of at most ``size`` differences. An entity that has more is split, or else is one larger part."""
+def _parts(found: Sequence[Difference], size: int, keeps: str) -> Iterator[Sequence[Difference]]:
+    """Yield parts of at most ``size`` differences, or larger ones to keep together what ``keeps`` names."""
     start = 0
     while start < len(found):
-        end = start + size
+        end = len(found) if keeps == "all" else start + size
         if end < len(found):
             end = next((at for at in range(end, start, -1) if found[at][:2] != found[at - 1][:2]), end)
-        while not splits_entities and end < len(found) and found[end][:2] == found[end - 1][:2]:
+        while keeps == "entities" and end < len(found) and found[end][:2] == found[end - 1][:2]:
             end += 1
         yield found[start:end]
         start = end

@@ -8,11 +8,10 @@ import pytest
 
 from ringward_client import Attribute, TooManyDeletions, Unavailable, rows
 from ringward_client.clients import stored_rows
-from ringward_client.outbox import delivery, leases, reconciliation, tables
+from ringward_client.outbox import leases, reconciliation, tables
 from ringward_client.rows import StoredRows
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.outboxes import command, drop_triggers, engine, run, stack, start
-from tests.support.patience import NEVER_S
 
 __all__ = ("engine", "stack", "start")
 
@@ -149,13 +148,11 @@ def test_a_deleted_folder_keeps_its_ban_until_its_documents_have_left_it(after, 
         return token
 
     monkeypatch.setattr(StoredRows, "_send", checking)
-    monkeypatch.setattr(delivery, "_MIN_WAIT_S", NEVER_S)
-    monkeypatch.setattr(delivery, "_MAX_WAIT_S", NEVER_S)
     with engine.begin() as connection:
         connection.exec_driver_sql("UPDATE folders SET owner = 'ann ' WHERE id = 1")  # the worker takes it first
         connection.exec_driver_sql("DELETE FROM folders")
     outbox.deliver()
-    assert (stored(ringward_client), outbox.status().undelivered, answers) == ({BAN, GRANT}, 0, [False, False])
+    assert (stored(ringward_client), outbox.status().undelivered, {*answers}) == ({BAN, GRANT}, 0, {False})
 
 
 def test_a_subject_without_a_foreign_key_needs_no_row(after, ringward_client, engine):

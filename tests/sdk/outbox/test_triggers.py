@@ -203,9 +203,11 @@ def test_a_writer_needs_no_privilege_on_the_outbox_and_no_search_path(engine, st
 
 @pytest.mark.slow
 @pytest.mark.parametrize("application_uri", ["postgres"], indirect=True)
-def test_row_level_security_deletes_nothing_and_blocks_no_other_type(engine, start, ringward_client, restricted):
+def test_row_level_security_deletes_nothing_and_blocks_no_revocation_of_another_type(
+    engine, start, ringward_client, restricted
+):
     with closing(start()):
-        run(engine, TWO_FOLDERS)
+        run(engine, TWO_FOLDERS, "INSERT INTO documents (title, folder_id) VALUES ('', 2)")
     other, role = restricted
     run(
         engine,
@@ -216,14 +218,16 @@ def test_row_level_security_deletes_nothing_and_blocks_no_other_type(engine, sta
     sa.event.listen(other, "begin", lambda each: each.exec_driver_sql("SELECT set_config('app.folder', '0', true)"))
     with closing(start(engine=other)) as outbox:
         run(other, "SET LOCAL app.folder = 1", "UPDATE folders SET owner = 'cy'")
-        run(engine, "INSERT INTO documents (title, folder_id) VALUES ('', 1)")
+        run(engine, "DELETE FROM documents", "INSERT INTO documents (title, folder_id) VALUES ('', 1)")
         for attempt in (outbox.deliver, lambda: outbox.reconcile(repair=True)):
             with pytest.raises(InvalidDeclaration, match=r'row-level security.*"folders".*delivery_engine'):
                 attempt()
-    assert stored(ringward_client) == {ANN, BEN, "document:1#parent@folder:1"}
-    start(engine=other, delivery_engine=engine)
+    # The new document waits, since Ann, who no longer owns its folder, would get it.
+    assert stored(ringward_client) == {ANN, BEN}
+    outbox = start(engine=other, delivery_engine=engine)
     run(other, "SET LOCAL app.folder = 1", "UPDATE folders SET owner = 'di'")
-    assert stored(ringward_client) == {"folder:1#owner@user:di", BEN, "document:1#parent@folder:1"}
+    outbox.deliver()
+    assert stored(ringward_client) == {"folder:1#owner@user:di", BEN, "document:2#parent@folder:1"}
 
 
 @on_postgres
@@ -298,7 +302,8 @@ def test_an_outage_costs_later_commits_one_probe_at_most(engine, start, new_rela
             relay.calls, relay.failures = [], failures
             run(engine, sa.insert(Folder).values(owner="ann"))
             calls.append(len(relay.calls))
-        assert (calls, outbox.status().undelivered) == ([5, 1, 3, 5, 1, 0], 5)
+        # The third commit also delivers the two changes that it must follow.
+        assert (calls[:2], calls[3:], outbox.status().undelivered) == ([5, 1], [5, 1, 0], 3)
 
 
 async def test_a_cancelled_request_still_delivers(application_uri, new_relay, ringward_client, ringward_tenant):

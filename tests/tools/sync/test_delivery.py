@@ -192,18 +192,20 @@ def test_attributes_of_each_kind_agree_with_their_stored_form(empty):
     assert {each.name: each.value for each in empty.client.attributes("thing")} == values
 
 
-def test_a_type_whose_table_cannot_be_read_delays_no_other(empty):
+def test_a_type_whose_table_cannot_be_read_delays_no_ban_of_another(empty):
     file = FILE + '  - {table: m, rows: "team:{team}#member@user:{person}"}'
     empty.set_up(file, tables=f"{TABLES}; CREATE TABLE m (team int, person text)")
+    ban = "document:1#banned@user:eve"
     with empty.target() as target:
         empty.sql("ALTER TABLE m RENAME person TO member")
-        receipt = empty.commit("INSERT INTO m VALUES (1, 'ann')", 'INSERT INTO "Document" VALUES (1)', share("bob"))
+        document = 'INSERT INTO "Document" VALUES (1)'
+        receipt = empty.commit("INSERT INTO m VALUES (1, 'ann')", document, share("bob"), share("eve", "BANNED"))
         target.deliver(target.due_marks(wait_s=0))
         assert target.unreadable_types() == ["the changes of team are not delivered: column t.person does not exist"]
-        assert (empty.stored(), empty.wait(receipt)) == ({BOB}, "pending")
+        assert (empty.stored(), empty.wait(receipt)) == ({ban}, "pending")
     empty.install(file.replace("{person}", "{member}"))
     empty.deliver()
-    assert empty.stored() == {BOB, "team:1#member@user:ann"}
+    assert empty.stored() == {ban, BOB, "team:1#member@user:ann"}
 
 
 def test_a_new_change_does_not_wait_for_a_backlog(app):

@@ -3,7 +3,7 @@
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import delivery
+from ringward.sdk.outbox import order, tables
 from ringward.sdk.rows import StoredRows
 from ringward.tools.sync import rounds
 from tests.support.seeds import seeded
@@ -19,7 +19,7 @@ entity folder {
   relation barred @user @team#member
   permission denied = barred or parent.denied
   relation viewer @user
-  permission view = viewer not denied
+  permission view = (viewer or parent.view) not denied
 }
 entity document {
   relation parent @folder
@@ -91,7 +91,7 @@ def test_no_order_of_deliveries_and_requests_lifts_a_ban(app, monkeypatch, chang
         return token
 
     monkeypatch.setattr(rows, "_CHANGES_PER_CALL", 2)
-    monkeypatch.setattr(delivery, "_MAX_WAIT_S", 0)
+    monkeypatch.setattr(order, "_PAUSES_S", ())
     monkeypatch.setattr(StoredRows, "_send", checking)
     receipt = app.commit(change)
     with app.target() as target:
@@ -144,7 +144,7 @@ def test_documents_keep_their_folder_while_the_bans_of_the_new_one_are_refused(a
     app.client.write_schema(renamed)
     receipt = app.commit(NEW_KEY, CREATION)
     assert (settle(app, receipt), leaks(app)) == ("refused", [])
-    assert "linked to folder:safe" in reasons(app)["document:1"]
+    assert "inherits the bans of folder:safe" in reasons(app)["document:1"]
     app.install(FILE.replace("barred", "banned"), "--abandon")
     until(lambda: app.deliver() or app.wait(receipt) == "visible")
     assert (leaks(app), app.allows("ann", 7)) == ([], True)
@@ -162,8 +162,7 @@ def test_a_comparison_gives_no_grant_to_a_document_whose_folder_may_lack_a_ban(a
 
 
 def test_a_refused_grant_of_a_folder_keeps_no_document_out_of_it(app):
-    app.sql("CREATE TABLE viewers (folder text, person text)")
-    app.install(FILE + '  - {table: viewers, rows: "folder:{folder}#viewer@user:{person}"}')
+    with_viewers(app)
     assert app.change("INSERT INTO viewers VALUES ('top', 'a b')") == "refused"
     assert (app.change("UPDATE documents SET folder = 'top'"), app.allows("eve")) == ("visible", True)
 
@@ -175,3 +174,73 @@ def test_a_team_keeps_its_members_while_its_ban_cannot_be_read(app):
         )
         target.deliver(target.due_marks(wait_s=0))
     assert (app.wait(receipt), leaks(app)) == ("pending", [])
+
+
+def with_viewers(app):
+    app.sql("CREATE TABLE viewers (folder text, person text)")
+    app.install(FILE + '  - {table: viewers, rows: "folder:{folder}#viewer@user:{person}"}')
+
+
+def recover(app, receipt):
+    app.commit("DELETE FROM bans WHERE person = 'a b'")
+    until(lambda: app.make_due() or app.deliver() or app.wait(receipt) == "visible")
+
+
+@pytest.mark.parametrize("size", [1, 100])
+def test_all_that_is_new_below_a_folder_that_may_lack_a_ban_is_withheld(app, size):
+    receipt = app.commit(
+        "INSERT INTO bans VALUES ('top', 'a b')",
+        "INSERT INTO folders VALUES ('inner', 'vault'); INSERT INTO documents VALUES (7, 'vault'), (8, 'inner')",
+    )
+    with app.target() as target:
+        while names := sorted(target.due_marks(wait_s=0)):
+            target.deliver(names[:size])
+    assert (app.wait(receipt), app.allows("ann", 7), app.allows("ann", 8)) == ("refused", False, False)
+    assert {*reasons(app)} == {"folder:top", "folder:inner", "document:7", "document:8"}
+    assert reasons(app)["document:7"].startswith("it inherits the bans of folder:top")
+    recover(app, receipt)
+    assert (app.allows("ann", 7), app.allows("ann", 8), leaks(app)) == (True, True, [])
+
+
+def test_a_document_stays_out_of_a_folder_that_still_lacks_its_own_link(app):
+    app.change("INSERT INTO bans VALUES ('top', 'a b'); INSERT INTO folders VALUES ('inner', 'vault')")
+    receipt = app.commit("UPDATE documents SET folder = 'inner'")
+    assert (settle(app, receipt), leaks(app)) == ("refused", [])
+    app.commit("DELETE FROM bans WHERE person = 'a b'")
+    with app.target() as target:
+        for name in ("folder:top", "document:1"):
+            target.deliver([name])
+    assert leaks(app) == []
+
+
+def test_a_move_below_a_folder_that_may_lack_a_ban_is_delivered(app):
+    assert app.change("INSERT INTO bans VALUES ('top', 'a b')") == "refused"
+    assert (app.change("UPDATE documents SET folder = 'top'"), app.allows("eve")) == ("visible", True)
+
+
+def test_a_new_folder_that_may_lack_a_ban_gets_no_link(app):
+    receipt = app.commit("INSERT INTO folders VALUES ('new', 'top'); INSERT INTO bans VALUES ('new', 'a b')")
+    assert (settle(app, receipt), [each for each in app.stored() if "new" in each]) == ("refused", [])
+    recover(app, receipt)
+    assert "folder:new#parent@folder:top" in app.stored()
+
+
+def test_folders_in_a_cycle_do_not_outlast_the_refusal_that_holds_them(app):
+    with_viewers(app)
+    app.sql("ALTER TABLE folders DROP CONSTRAINT folders_parent_fkey")
+    app.change("INSERT INTO folders VALUES ('third', 'vault'); UPDATE folders SET parent = 'third' WHERE id = 'top'")
+    receipt = app.commit("INSERT INTO bans VALUES ('top', 'a b'); INSERT INTO viewers SELECT id, 'ann' FROM folders")
+    assert (settle(app, receipt), len(reasons(app))) == ("refused", 3)
+    app.commit("DELETE FROM bans WHERE person = 'a b'")
+    with app.target() as target:
+        for name in ("top", "vault", "third"):
+            target.deliver([f"folder:{name}"])
+    assert app.wait(receipt) == "visible"
+
+
+@pytest.mark.parametrize("person", ["*", "a b"])
+def test_the_first_load_withholds_the_documents_of_a_folder_that_may_lack_a_ban(empty, monkeypatch, person):
+    monkeypatch.setattr(tables, "BATCH_SIZE", 2)
+    empty.set_up(FILE, tables=f"{TABLES}{ROWS}; INSERT INTO bans VALUES ('top', '{person}')", schema=SCHEMA)
+    empty.command("run", "--once", code=None)
+    assert (empty.allows("ann"), {"folder:top", "document:1"} - {*reasons(empty)}) == (False, set())

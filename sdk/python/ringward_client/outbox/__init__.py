@@ -11,8 +11,9 @@ those that Ringward has. A *watch* is a group of columns that a trigger observes
                  journal.py (recent deliveries, which a failover may lose)
     marking      watches.py (which columns), triggers/
     delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet),
-                 wanted.py (one value for each row), withholding.py (no new grants while a ban may be missing),
-                 links.py (linked entities in a safe order), missing_rows.py (deleted rows), denials.py (what may deny)
+                 wanted.py (one value for each row), missing_rows.py (deleted rows)
+    safety       withholding.py (writes, but no new grants while a ban may be missing), order.py (what must be written
+                 first), links.py (inherited bans), denials.py (what may deny)
     when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py
     comparing    reconciliation.py (everything, and repairs), drift.py (in the background, and only reports),
                  twins.py (leaves out the other name of a renamed relation)

@@ -12,7 +12,7 @@ from ..errors import CallFailed, Unavailable
 from .delivery import Delivery
 from .receipts import Receipt
 from .resolution import resolve
-from .tables import Database, receipted_entities
+from .tables import BATCH_SIZE, Database, due_entities, receipted_entities
 
 log = logging.getLogger("ringward_client")
 
@@ -50,10 +50,7 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt]) -> None
         else:
             outage = None
         _outages.pop(target, None)
-        marked = _entities_of(delivery.database, receipts)
-        for result in delivery.deliver_waiting(marked, wait_s=_WAIT_FOR_LEASE_S):
-            if result.busy:
-                log.warning("%d changes are left to the worker: another delivery has them", len(result.busy))
+        _deliver(delivery, _entities_of(delivery.database, receipts))
     except Unavailable as error:
         now = time.monotonic()
         if outage:
@@ -65,6 +62,24 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt]) -> None
         _outages.pop(target, None)
         is_expected = isinstance(error, CallFailed | InvalidDeclaration)
         log.warning("changes are left to the worker: %s", error, exc_info=not is_expected)
+
+
+def _deliver(delivery: Delivery, entities: Collection[str]) -> None:
+    """Deliver some entities, and also the earlier changes that they must follow, unless those are a backlog."""
+    database = delivery.database
+    deadline = time.monotonic() + _WAIT_FOR_LEASE_S
+    results = [*delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S)]
+    if busy := sum(len(each.busy) for each in results):
+        log.warning("%d changes are left to the worker: another delivery has them", busy)
+    while waiting := {*entities}.intersection(entity for each in results for entity in each.waiting):
+        with database.transaction(is_snapshot=True) as transaction:
+            due = due_entities(transaction, except_types=())
+        if time.monotonic() > deadline or len(due) > BATCH_SIZE // 2:
+            log.warning("%d changes are left to the worker: they must follow earlier ones", len(waiting))
+            return
+        resolve(database, due)
+        others = (each for each in due if each.partition(":")[0] in database.declarations)
+        results = [*delivery.deliver_waiting(waiting.union(others), wait_s=deadline - time.monotonic())]
 
 
 def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]:

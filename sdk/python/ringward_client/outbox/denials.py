@@ -1,11 +1,12 @@
-"""Tells which rows can deny access under a tenant's schema."""
+"""Tells which rows can deny access under a tenant's schema, and which entities the checks of others read."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from functools import cached_property
+from typing import Any
 
-from ..declarations import field_values
+from ..declarations import Declaration, Source, field_values
 from ..rows import Difference, Row, StoredRows
 
 
@@ -13,10 +14,15 @@ class Denials:
     """The schema's answers, read when they are first needed, since most deliveries need none.
 
     Members are given as ``type.name``. Everything raises CallFailed.
+
+    Args:
+        definitions: The result of ``StoredRows.definitions``, if the caller has a recent one.
     """
 
-    def __init__(self, stored: StoredRows) -> None:
+    def __init__(self, stored: StoredRows, definitions: Collection[Any] = ()) -> None:
         self._stored = stored
+        if definitions:
+            self._definitions = definitions
 
     @property
     def bans(self) -> Collection[str]:
@@ -28,6 +34,22 @@ class Denials:
         """The members that can both deny and allow it."""
         return self._denying[1]
 
+    @cached_property
+    def granting(self) -> set[str]:
+        """The members that only allow it. One that the schema lacks may have been meant as a ban."""
+        return members_in(self._definitions) - {*self.bans, *self.mixed}
+
+    @cached_property
+    def linked(self) -> set[str]:
+        """The types of subjects: those that a relation admits, and those of arrows such as ``@user.is_active``."""
+        relations = (relation for each in self._definitions for relation in each.relations.values())
+        admitted = {each.type for relation in relations for each in relation.relation_references}
+        return admitted | {each.partition(".@")[2] for each in self._followed if ".@" in each}
+
+    def is_linked(self, entity: str) -> bool:
+        """Return whether the checks of other entities may read the rows of an entity."""
+        return entity.partition(":")[0] in self.linked
+
     def may_deny(self, row: Row | Difference) -> bool:
         """Return whether a row is of ``bans`` or ``mixed``."""
         return member_of(row) in self.bans or member_of(row) in self.mixed
@@ -36,6 +58,19 @@ class Denials:
         """Return whether a row may deny access through its subject's rows: it is a userset, or an arrow follows it."""
         return self.may_deny(row) and (bool(row[5]) or member_of(row) in self._followed)
 
+    def links_of(self, declaration: Declaration) -> list[Source]:
+        """Return the sources of a type's links."""
+        kind = declaration.type
+        return [
+            each
+            for each in declaration.sources
+            if self.is_link((kind, "", each.name, each.subject_type, "", each.subject_relation, ""))
+        ]
+
+    @cached_property
+    def _definitions(self) -> Collection[Any]:
+        return self._stored.definitions()
+
     @cached_property
     def _denying(self) -> tuple[Collection[str], Collection[str]]:
         return self._stored.bans()
@@ -43,12 +78,27 @@ class Denials:
     @cached_property
     def _followed(self) -> set[str]:
         return {
-            f"{kind}.{arrow.relation}"
-            for kind, definition in self._stored.schema().entity_definitions.items()
-            for arrow in field_values([*definition.permissions.values()], "tupleSet")
+            f"{each.name}.{arrow.relation}"
+            for each in self._definitions
+            for arrow in field_values([*each.permissions.values()], "tupleSet")
         }
+
+
+def members_in(definitions: Collection[Any]) -> set[str]:
+    """Return the relations and attributes of some entity definitions."""
+    return {f"{each.name}.{name}" for each in definitions for name in (*each.relations, *each.attributes)}
 
 
 def member_of(row: Row | Difference) -> str:
     """Return the relation or attribute of a row, as ``type.name``."""
     return f"{row[0]}.{row[2]}"
+
+
+def entity_of(row: Row | Difference) -> str:
+    """Return the entity of a row, as ``type:id``."""
+    return f"{row[0]}:{row[1]}"
+
+
+def subject_of(row: Row | Difference) -> str:
+    """Return the subject of a row, as ``type:id``."""
+    return f"{row[3]}:{row[4]}"

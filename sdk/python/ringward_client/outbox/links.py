@@ -1,122 +1,156 @@
-"""Orders the deliveries of linked entities, so that none is outside both its old and its new bans.
+"""Finds the entities that a refusal of another one affects.
 
 A *link* is a relationship through which an entity gets the bans of another, such as the ``parent`` of a document, or
-the ban of a group. If the key of a folder changes, three deliveries are needed, in this order:
-
-1. The new id gets its bans.
-2. The folder's documents move to the new id.
-3. The old id loses its bans.
-
-An entity that comes too early gets a fault, so that withholding.py only takes its access away. It *waits* while the
-other entity's change is on its way. If that change was refused or not recorded, the entity is refused too.
+the ban of a group. If a folder may lack a ban, so may all that lies in it. And a deleted folder must keep its bans
+while a document cannot leave it.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache, cached_property
 from typing import NamedTuple
 
-from ..rows import Difference, Row, fits_one_call
-from .denials import Denials
-from .selections import read_wanted, without_rows
-from .tables import Database, Mark, batches, undelivered_marks
-from .wanted import WantedRows
-from .withholding import LACKS_BAN
+from ..rows import Difference, Row
+from .denials import Denials, entity_of, subject_of
+from .order import of_types
+from .selections import Selection, read_wanted, without_rows
+from .tables import Database, Mark, batches, by_type, undelivered_marks
 
-_LINKED = "it is linked to"
+LACKS_BAN = "the entity may lack a ban, so its new grants are withheld"
+"""Ends the reason of such an entity's refusal."""
+
+_INHERITS = "it inherits the bans of"
 
 
-class Hold(NamedTuple):
-    """A fault, as in ``WantedRows``, that follows from another entity.
+class Heirs(NamedTuple):
+    """The entities that inherit the bans of one that may lack some.
 
     Attributes:
-        waits: Whether it will end by itself.
-        is_deleted: Whether it keeps a row of a deleted entity.
+        reasons: By entity.
+        entering: Those whose links change, unless the former ones led to the same entities that may lack a ban.
     """
 
-    fault: Row
-    waits: bool
-    is_deleted: bool = False
-
-    @property
-    def entity(self) -> str:
-        """The entity that it holds."""
-        return _entity(self.fault)
+    reasons: Mapping[str, str] = {}
+    entering: Collection[str] = ()
 
 
-@dataclass(frozen=True, slots=True)
-class LinkOrder:
-    """Finds the entities of one delivery that come too early.
+@dataclass
+class Links:
+    """The links of the entities of one delivery.
 
     Attributes:
         leased: The entities of the delivery.
         found: Its differences.
+        may_have_refusals: Whether the outbox may have a refused mark.
+        gone: The entities that count as deleted.
+        to_gone: The stored rows of declared relations whose subject is among those.
+        read_to_gone: Returns those rows as they are now.
     """
 
     database: Database
     denials: Denials
     leased: Collection[str]
     found: Sequence[Difference]
+    may_have_refusals: bool
+    gone: Collection[str]
+    to_gone: Collection[Row]
+    read_to_gone: Callable[[], Iterable[Row]]
 
-    def of_linking(self, wanted: WantedRows, marks: Collection[Mark]) -> Iterator[Hold]:
-        """Yield a hold for each entity whose links change while it has one to an entity that may lack a ban."""
-        kinds = {kind for kind, each in self.database.declarations.items() if each.sources}
-        changes = [each for each in self.found if each.subject_type in kinds]
-        # An earlier delivery has written the new links of these, and withheld the rest.
-        held = {each.entity for each in marks if each.due_at and (not each.error or each.error.startswith(_LINKED))}
-        held &= {each.entity for each in self.found}
-        changed = held | {each.entity for each in changes}
-        links = [row for row in wanted.rows if row[3] in kinds and _entity(row) in changed]
-        # Later changes are not waited for, since a busy entity always has some.
-        newest = max((each.changed_at or 0 for each in marks), default=0)
-        # One request changes all entities of the delivery at once, except those with faults.
-        waits_for = {_entity(row): True for row in wanted.faults}
-        if not fits_one_call(self.found):
-            targets = {*map(_subject, links)}
-            bans = (each for each in self.found if each.entity in targets and each.wanted is not None)
-            waits_for |= {each.entity: True for each in bans if self.denials.may_deny(each)}
-        for mark in self._marks_of({*map(_subject, links)}):
-            if LACKS_BAN in mark.error:
-                waits_for[mark.entity] = False
-            # An entity that waits itself has got its bans. Waiting for it could form a cycle.
-            elif not mark.due_at and (mark.changed_at or 0) <= newest:
-                waits_for.setdefault(mark.entity, True)
-        links = [row for row in links if _subject(row) in waits_for and _subject(row) != _entity(row)]
-        relinked = held | {each.entity for each in changes if links and self.denials.is_link(each)}
-        for row in (row for row in links if _entity(row) in relinked and self.denials.is_link(row)):
-            # A fault without the subject's id lets the new link be written.
-            reason = f"{_LINKED} {_subject(row)}, which is not delivered whole"
-            yield Hold((row[0], row[1], row[2], row[3], "", row[5], reason), waits_for[_subject(row)])
+    def heirs_of(self, lacking: Collection[str]) -> Heirs:
+        """Return the changed heirs of some entities that may lack a ban, and of those that the outbox has."""
+        causes = {each for each in lacking if self.denials.is_linked(each)}
+        if not self.found or not (causes or self._has_refused_linked):
+            return Heirs()
+        ancestors = cache(self._with_ancestors)
+        causes |= {each.entity for each in self._refused_ancestors if not each.error.startswith(_INHERITS)}
+        heirs = {each.entity for each in self._refused_ancestors} - causes
+        # The former targets of each entity whose links change.
+        former: dict[str, set[str]] = {}
+        for each in filter(self.denials.is_link, self.found):
+            former.setdefault(each.entity, set()).update([each.subject] if each.wanted is None else ())
 
-    def of_deleted(
-        self, gone: Collection[str], links: Collection[Row], *, read_again: Callable[[], Iterable[Row]]
-    ) -> Iterator[Hold]:
-        """Yield a hold for each ban of a deleted entity to which a link remains that the tables no longer have.
+        def causes_above(entity: str, targets: Iterable[str]) -> set[str]:
+            above = {each for target in targets for each in ancestors(target)} - {entity}
+            # An heir may lack its own links. But two heirs in a cycle must not outlast their cause.
+            return (above & causes) | {each for each in above & heirs if entity not in ancestors(each)}
+
+        while True:
+            reasons = {}
+            entering = set()
+            for entity in {each.entity for each in self.found}:
+                if after := causes_above(entity, self._targets[entity]):
+                    reasons[entity] = f"{_INHERITS} {min(after)}, which is not delivered whole"
+                    if entity in former and not after <= causes_above(entity, former[entity]):
+                        entering.add(entity)
+            if entering <= heirs:
+                return Heirs(reasons, entering)
+            heirs |= entering
+
+    def kept_bans(self, staying: Collection[str]) -> list[Row]:
+        """Return a fault for each ban of a deleted entity to which a link remains that the tables no longer have.
 
         Args:
-            links: The stored rows of declared relations whose subject is among ``gone``.
-            read_again: Returns those rows as they are now.
+            staying: The entities of the delivery whose links stay as they are.
         """
-        linked = {*map(_subject, links)}
-        removals = (each for each in self.found if each.wanted is None and each.entity in linked)
-        if not (bans := [each for each in removals if self.denials.may_deny(each)]):
-            return
+        linked = {*map(subject_of, self.to_gone)}
+        removals = [each for each in self.found if each.wanted is None]
+        if not (bans := [each for each in removals if each.entity in linked and self.denials.may_deny(each)]):
+            return []
         with self.database.transaction(is_snapshot=True) as transaction:
             missing = without_rows(self.database, transaction, linked)
-        links = [row for row in links if _subject(row) in missing and self.denials.is_link(row)]
-        marks = self._marks_of({*map(_entity, links)})
-        coming = {*self.leased} | {each.entity for each in marks if not each.error}
-        marked = coming | {each.entity for each in marks}
-        if stale := self._unwanted([row for row in links if _entity(row) not in marked]):
+        links = [row for row in self.to_gone if subject_of(row) in missing and self.denials.is_link(row)]
+        # order.py has the bans wait for the links that are about to go.
+        leaving = {each[:6] for each in removals if each.entity not in staying}
+        coming = {each.entity for each in self._marks_of({*map(entity_of, links)}) if not each.error}
+        if stuck := self._unwanted([row for row in links if row[:6] not in leaving and entity_of(row) not in coming]):
             # Another delivery may have removed these links, and then its marks, since they were read.
-            stale &= {*read_again()}
-        referrers = _referrers([row for row in links if _entity(row) in marked or row in stale], gone)
-        stuck = {entity: min(names - coming, default="") for entity, names in referrers.items()}
-        for each in (each for each in bans if each.entity in referrers):
-            reason = f"it is deleted, but keeps its bans while {stuck[each.entity] or 'an entity'} is linked to it"
-            yield Hold((*each[:6], reason), not stuck[each.entity], is_deleted=True)
+            stuck &= {*self.read_to_gone()}
+        referrers = _referrers(stuck, [row for row in links if entity_of(row) in self.gone])
+        reason = "it is deleted, but keeps its bans while {} is linked to it"
+        return [(*each[:6], reason.format(referrers[each.entity])) for each in bans if each.entity in referrers]
+
+    @cached_property
+    def _has_refused_linked(self) -> bool:
+        if not (self.may_have_refusals and (kinds := self.denials.linked & self.database.declarations.keys())):
+            return False
+        with self.database.transaction(is_snapshot=True) as transaction:
+            of_kinds, patterns = of_types(transaction, kinds)
+            statement = f"SELECT 1 FROM ringward_outbox WHERE due_at > 0 AND error LIKE ? AND {of_kinds} LIMIT 1"  # noqa: S608
+            return bool(transaction.execute(statement, [f"%{LACKS_BAN}", *patterns]))
+
+    @cached_property
+    def _refused_ancestors(self) -> list[Mark]:
+        return [each for each in self._marks_of({*self._targets}) if each.error.endswith(LACKS_BAN)]
+
+    @cached_property
+    def _targets(self) -> Mapping[str, set[str]]:
+        """What the tables link each entity to, for the changed entities and all their old and new ancestors."""
+        database = self.database
+        targets: dict[str, set[str]] = {}
+        level = {each.entity for each in self.found} | {
+            each.subject for each in filter(self.denials.is_link, self.found)
+        }
+        with database.transaction(is_snapshot=True) as transaction:
+            while level:
+                targets |= {each: set() for each in level}
+                for kind, ids in (pair for part in batches(level) for pair in by_type(part).items()):
+                    declaration = database.declarations.get(kind)
+                    if declaration and (links := self.denials.links_of(declaration)) and database.stores(declaration):
+                        for row in Selection(declaration._replace(sources=links), ids).wanted(transaction):
+                            targets[entity_of(row)].add(subject_of(row))
+                level = {target for each in level for target in targets[each]} - targets.keys()
+        return targets
+
+    def _with_ancestors(self, entity: str) -> set[str]:
+        found = set[str]()
+        level = {entity}
+        while level:
+            found |= level
+            level = {target for each in level for target in self._targets[each]} - found
+        return found
 
     def _marks_of(self, entities: set[str]) -> list[Mark]:
         """Return the marks of those of the entities that are not part of this delivery."""
@@ -129,32 +163,23 @@ class LinkOrder:
         """Return those of the links that the tables of this database should produce, and don't."""
         database = self.database
         here = {kind for kind in {row[0] for row in links} if database.stores(database.declarations[kind])}
-        entities = {_entity(row) for row in links if row[0] in here}
         wanted = set[tuple[str, ...]]()
-        for part in batches(entities):
+        for part in batches({entity_of(row) for row in links if row[0] in here}):
             with database.transaction(is_snapshot=True) as transaction:
                 _, rows, _ = read_wanted(database, transaction, [Mark(each, None) for each in part])
             wanted.update(row[:6] for row in rows)
         return {row for row in links if row[0] in here and row[:6] not in wanted}
 
 
-def _referrers(links: Iterable[Row], gone: Collection[str]) -> dict[str, set[str]]:
-    """Return the entities that are linked to each deleted one. One that is deleted too counts only if it has any."""
-    of_gone: dict[str, list[Row]] = defaultdict(list)
-    counting: list[Row] = []
-    for row in links:
-        (of_gone[_entity(row)] if _entity(row) in gone else counting).append(row)
-    referrers = defaultdict(set)
-    while counting:
-        row = counting.pop()
-        referrers[_subject(row)].add(_entity(row))
-        counting += of_gone.pop(_subject(row), ())
+def _referrers(stuck: Iterable[Row], of_gone: Iterable[Row]) -> dict[str, str]:
+    """Return an entity that stays linked to each deleted one. A deleted entity that is needed keeps its links too."""
+    links = defaultdict(list)
+    for row in of_gone:
+        links[entity_of(row)].append(row)
+    referrers: dict[str, str] = {}
+    left = sorted(stuck, reverse=True)
+    while left:
+        row = left.pop()
+        referrers.setdefault(subject_of(row), entity_of(row))
+        left += links.pop(subject_of(row), ())
     return referrers
-
-
-def _entity(row: Row) -> str:
-    return f"{row[0]}:{row[1]}"
-
-
-def _subject(row: Row) -> str:
-    return f"{row[3]}:{row[4]}"

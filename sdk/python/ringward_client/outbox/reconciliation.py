@@ -5,8 +5,8 @@ compared again as a delivery does it, under a lease. So a change during the run 
 
 An entity that differs and has no row is repaired as its deletion would have been delivered; see missing_rows.py.
 
-A repair writes the bans of all entities first. If it may lift a ban, it revokes the grants of all entities next. The
-other changes of an entity then share one transaction. If a ban is refused, it makes only those that take access away.
+A repair follows the stages of order.py, each for all entities. But it revokes a grant together with the entity's new
+ones, unless it may lift a ban or changes a linked entity. If a ban is refused, it only takes access away.
 """
 
 from __future__ import annotations
@@ -22,10 +22,12 @@ from typing import NamedTuple
 from ..declarations import Declaration, InvalidDeclaration, members_of
 from ..rows import Comparison, Difference, Row, StoredRows, comparison
 from .delivery import BatchResult, Delivery
+from .denials import Denials
 from .missing_rows import with_foreign_keys
 from .resolution import resolve
 from .selections import Selection, existing, without_rows
 from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
+from .wanted import FAULT
 from .watches import comparison_marks
 
 MAX_DELETIONS = 1000
@@ -107,10 +109,6 @@ class _Changes:
         return self.delivery.deliver_waiting(
             chain(sorted(self.deleted), others), wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=is_dry, only=only
         )
-
-    def write(self, members: Collection[str]) -> Iterator[BatchResult]:
-        """Write the missing rows of some members, given as ``type.name``."""
-        return self.deliver(lambda each: each.sets(members))
 
     def may_remove(self, members: Collection[str]) -> bool:
         """Return whether a repair may remove a row of some members. A deleted entity may have rows of any."""
@@ -210,7 +208,7 @@ def compare(
         if repair and (reason := _too_many_deletions(changes, repair)):
             if repair.writes_bans_anyway:
                 bans, _ = delivery.stored.bans()
-                deque(changes.write(bans), maxlen=0)
+                deque(changes.deliver(lambda each: each.sets(bans)), maxlen=0)
             raise TooManyDeletions(reason)
         report.compared += candidates.wanted
         for result in _repair(changes, report, repair) if repair else _dry_run(changes):
@@ -260,30 +258,55 @@ def _dry_run(changes: _Changes) -> Iterator[BatchResult]:
         yield BatchResult([*result.busy, *result.marked], differences=found, refused=result.refused)
 
 
-def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -> Iterator[BatchResult]:
-    """Make the changes that take access away, and then the rest, unless one of the former could not be made."""
-    bans, mixed = changes.delivery.stored.bans()
-    denying = {*bans, *mixed}
-    rejected = {**changes.doubtful_bans}
-    busy = set[str]()
+class _RepairSteps:
+    """Makes one kind of change after another for all entities, and collects what could not be made.
 
-    def step(results: Iterator[BatchResult]) -> Iterator[BatchResult]:
-        for result in results:
-            rejected.update((each, why) for each, why in result.unwritten.items() if each.sets(denying))
-            busy.update(result.busy)
+    Attributes:
+        changes: Its deliveries know which entities may lack a ban.
+        rejected: The refused rows that may be bans, each with the reason.
+    """
+
+    def __init__(self, changes: _Changes, denying: Collection[str]) -> None:
+        self._denying = denying
+        self._lacking = set[str]()
+        self.changes = replace(changes, delivery=replace(changes.delivery, lacking=self._lacking))
+        self.rejected = {**changes.doubtful_bans}
+        self.busy = set[str]()
+
+    def make(self, only: Callable[[Difference], bool]) -> Iterator[BatchResult]:
+        """Make the changes that pass a test."""
+        for result in self.changes.deliver(only):
+            self.rejected.update((each, why) for each, why in result.unwritten.items() if each.sets(self._denying))
+            self.busy.update(result.busy)
+            self._lacking.update(result.lacking)
             yield result._replace(busy=())  # a later step reports it
 
-    yield from step(changes.write(bans))
+    def revoke(self) -> Iterator[BatchResult]:
+        """Remove the rows that can deny nothing."""
+        return self.make(lambda each: each.is_removal and not each.is_of(self._denying))
+
+
+def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -> Iterator[BatchResult]:
+    """Make the changes that take access away, and then the rest, unless one of the former could not be made."""
+    denials = Denials(changes.delivery.stored)
+    mixed = denials.mixed
+    denying = {*denials.bans, *mixed}
+    steps = _RepairSteps(changes, denying)
+    rejected = steps.rejected
+    busy = steps.busy
+    yield from steps.make(lambda each: each.sets(denials.bans) or each.name.startswith(FAULT))
+    may_lift = changes.may_remove(denying)
+    revokes_first = may_lift or any(map(denials.is_linked, _entities_of(changes.candidates)))
+    if revokes_first:
+        yield from steps.revoke()
     goes_on = options.allow_rejected_bans or not options.holds_back_all
     if goes_on or not rejected:
-        yield from step(changes.write(mixed))
+        yield from steps.make(lambda each: each.sets(mixed))
     report.rejected_bans += [f"{each}: {why}" for each, why in rejected.items()]
     # Nothing would withhold the lifting of a doubtful ban, since its entity has no refused row.
-    is_held = bool(rejected) and not (options.allow_rejected_bans or (goes_on and not changes.doubtful_bans))
-    may_lift = changes.may_remove(denying)
-    if is_held or may_lift:
-        yield from step(changes.deliver(lambda each: each.is_removal and not each.is_of(denying)))
-    if is_held:
+    if rejected and not (options.allow_rejected_bans or (goes_on and not changes.doubtful_bans)):
+        if not revokes_first:
+            yield from steps.revoke()
         for result in changes.deliver(is_dry=True):
             busy.update(result.busy)
             report.held_back += sum(each.is_removal or each not in rejected for each in result.differences)
@@ -294,14 +317,12 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
     if may_lift and not busy:
         # Only the last step sees that an entity's new link is refused, and so keeps its old one.
         unsure = {each.entity for each in rejected}
-        yield from step(
-            changes.deliver(lambda each: each.is_removal and each.is_of(mixed) and each.entity not in unsure)
-        )
+        yield from steps.make(lambda each: each.is_removal and each.is_of(mixed) and each.entity not in unsure)
     # A busy entity may still lack a ban, or have a grant that a lifted ban would put into effect.
     if may_lift and busy:
         yield BatchResult(busy)
     else:
-        yield from changes.deliver()
+        yield from steps.changes.deliver()
 
 
 def _stored_here(database: Database, only: str, report: Reconciliation) -> list[Declaration]:

@@ -3,8 +3,9 @@
 ``ringward_outbox`` has *marks*: entities whose rows have changed. Applications only insert them, so their transactions
 never wait for each other here. Times are Unix seconds.
 
-The column ``error`` has two uses. While ``due_at`` is 0, it holds the mark's scope, which says what part of the entity
-to deliver; a mark without one stands for the whole entity. Otherwise it holds the reason of a refusal, if any.
+The column ``due_at`` is 0 in a new mark. A negative value is the next stage of a change that waits; see order.py. In
+both, ``error`` holds the mark's scope, which says what part of the entity to deliver; a mark without one stands for the
+whole entity. If ``due_at`` is a time, ``error`` holds the reason of a refusal, if any.
 
 In an outbox that serves several tenants, marks and leases name an entity as ``document:acme/7``. A transaction for the
 tenant ``acme`` sees that entity as ``document:7``, and sees no other tenant's.
@@ -32,6 +33,9 @@ BATCH_SIZE = 500
 MAX_EXAMPLES = 100
 
 MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
+
+IS_OF_ENTITY = f"replace(entity, '/{ALL}:', '') = entity"
+"""Leaves out the marks that ask for the comparison of a type."""
 
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
 """Takes SQLite's write lock, since a transaction that reads first fails if another one writes before it does."""
@@ -118,7 +122,7 @@ class Mark(NamedTuple):
     Attributes:
         changed_at: None for a repeat delivery: nothing has changed, but a request without a reply may be applied late.
         is_deleted: Whether the entity's row was deleted. Another row may have its id by now.
-        due_at: The time from which the worker delivers it; 0 for at once.
+        due_at: The time from which the worker delivers it; 0 for at once, or the negated stage that waits.
         error: Why Ringward refused it.
         scope: What to deliver; see watches.py. Only a trigger sets it.
     """
@@ -254,6 +258,22 @@ def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
         transaction.execute(f"DELETE FROM ringward_outbox WHERE id IN ({places(part)})", part)  # noqa: S608 - constants
 
 
+def mark_time(transaction: Transaction) -> str:
+    """Return the SQL for the time that orders marks.
+
+    On PostgreSQL it is the start of the mark's transaction. SQLite has only that of a statement, so all marks may be of
+    one transaction.
+    """
+    return "0" if transaction.is_sqlite else "changed_at"
+
+
+def is_next(time_sql: str = "changed_at") -> str:
+    """Return the condition that a mark waits for no stage of another. To be cheap, it ignores types and tenants."""
+    oldest = f"SELECT min({time_sql}) FROM ringward_outbox WHERE changed_at IS NOT NULL AND {IS_OF_ENTITY}"  # noqa: S608
+    waits = (f"due_at < {each} AND {time_sql} >= ({oldest} AND due_at = {each})" for each in (0, -1, -2))
+    return f"NOT coalesce({' OR '.join(waits)}, false)"
+
+
 def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> list[str]:
     """Return the entities of the oldest marks that are due and not being delivered."""
     # The marks of a type begin with ``type:``, or with ``type/`` if they are unresolved.
@@ -262,7 +282,7 @@ def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> 
     rows = transaction.execute(
         "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ?"  # noqa: S608 - constants
         f" AND coalesce((SELECT ends_at FROM ringward_leases WHERE entity = mark.entity), 0) <= ?{others}"
-        f" ORDER BY id LIMIT {BATCH_SIZE}",
+        f" AND {is_next(mark_time(transaction))} ORDER BY id LIMIT {BATCH_SIZE}",
         [time.time()] * 2 + [each for kind in except_types for each in (len(kind) + 1, f"{kind}:", f"{kind}/")],
     )
     return [*dict.fromkeys(entity for (entity,) in rows)]
@@ -282,7 +302,7 @@ def has_unresolved_marks(transaction: Transaction, kind: str) -> bool:
 
 def receipted_entities(transaction: Transaction, receipts: Collection[Receipt]) -> list[str]:
     """Return the entities of the remaining marks that some receipts identify."""
-    start = "SELECT entity FROM ringward_outbox WHERE due_at = 0"
+    start = "SELECT entity FROM ringward_outbox WHERE due_at <= 0"
     if not transaction.is_sqlite:
         # For each time, the lowest id comes last and wins.
         first_ids = dict(sorted(receipts, reverse=True))
@@ -370,5 +390,5 @@ def literal(text: str) -> str:
 
 def _mark(row: Sequence[Any], tenant: str) -> Mark:
     name, changed_at, is_deleted, due_at, text = row
-    error, scope = (text, "") if due_at else ("", text)
+    error, scope = (text, "") if due_at > 0 else ("", text)
     return Mark(unqualified(name, tenant), changed_at, is_deleted, due_at, error, scope)

@@ -1,78 +1,193 @@
-"""Writes the differences of a delivery, and withholds the new grants of an entity that may lack a ban.
+"""Writes the differences of a delivery in order, and withholds the new grants of an entity that may lack a ban.
 
-An entity may lack a ban if Ringward refuses a row that can deny access, or if the meaning of a row is unknown. Its
-revocations and its other bans are still written. So are its rows that can both deny and allow, such as the link to a
-folder that has bans: withholding one of those could lift a ban that is known. But if such a link is itself refused,
-the entity keeps its other links. It may have moved, and would otherwise be under the bans of neither folder.
+The changes normally share one transaction, or at least those of each entity do. Only if that fails, or order.py has
+one of them wait, does the schema matter, and the changes are made stage by stage.
 
-The changes of an entity normally share one transaction, so that none is applied if one is refused. Only then does
-the schema matter, and the changes are made in two steps: those that may restrict, and then the rest.
+An entity may lack a ban if Ringward refuses a row that can deny access, if the meaning of a row is unknown, or if it
+inherits the bans of such an entity. Its revocations and its other bans are still written. So are its mixed rows, since
+each may be a revocation or a ban too. But its links stay as they are in three cases:
+
+- One of them is refused. The entity would otherwise be under the bans of neither its old nor its new folder.
+- A new one leads to an entity that may lack a ban.
+- The entity is new, so a link would only bring it grants.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from ..periods import RowPeriod
-from ..rows import Difference, Row, StoredRows
-from .denials import Denials, member_of
-
-LACKS_BAN = "the entity may lack a ban, so its new grants are withheld"
-"""Ends the reason of such an entity's refusal."""
+from ..rows import Difference, Row
+from .denials import Denials, entity_of, member_of, subject_of
+from .links import Links
+from .order import DeliveryStage, Order
 
 Repair = Callable[..., Iterable[tuple[Difference, str]]]
 """``StoredRows.repair``, with its required keywords given."""
 
 
-class Unwritten(NamedTuple):
+class Holds(NamedTuple):
+    """What the refusals of a delivery keep it from writing.
+
+    Attributes:
+        lacking: The entities that may lack a ban of their own.
+        heirs: Those that may lack an inherited one, each with the reason.
+        staying: Those whose links stay as they are.
+        kept: The faults that keep the bans of deleted entities.
+        doubted: The entity and the subject of each fault. Its row may be the very ban that seems to be gone.
+    """
+
+    lacking: Collection[str] = ()
+    heirs: Mapping[str, str] = {}
+    staying: Collection[str] = ()
+    kept: Collection[Row] = ()
+    doubted: Collection[tuple[str, str]] = ()
+
+
+@dataclass(slots=True)
+class Unwritten:
     """The changes that a delivery has not made.
 
     Attributes:
         refused: Those that Ringward refused, each with the reason.
-        held: The entities that may lack a ban.
+        withheld: Those that ``holds`` covers.
+        postponed: Those that must follow other deliveries, and ``waiting`` the next stage of each of their entities.
     """
 
-    refused: dict[Difference, str]
-    withheld: Sequence[Difference] = ()
-    held: Collection[str] = ()
+    refused: dict[Difference, str] = field(default_factory=dict)
+    holds: Holds = field(default_factory=Holds)
+    withheld: list[Difference] = field(default_factory=list)
+    postponed: list[Difference] = field(default_factory=list)
+    waiting: Mapping[str, DeliveryStage] = field(default_factory=dict)
 
 
-def write_or_withhold(
-    found: Sequence[Difference], faults: Collection[Row], *, stored: StoredRows, denials: Denials, repair: Repair
-) -> Unwritten:
-    """Write the differences, which must be in order of entity, except for those that are withheld."""
-    faulty = {row[:2] for row in faults}
-    failed = dict(repair([each for each in found if each[:2] not in faulty], splits_entities=False))
-    rest = [each for each in found if each in failed or each[:2] in faulty]
-    if not (rest or faults):
-        return Unwritten({})
-    bans = denials.bans
-    # A relation that the schema lacks may have been meant as a ban too.
-    granting = stored.members() - {*bans, *denials.mixed}
-    doubted = {(*row[:2], *row[3:5]) for row in faults}
+@dataclass(frozen=True, slots=True)
+class GuardedWrite:
+    """The write of one delivery.
 
-    def first_step(change: Difference) -> Difference | None:
-        if change.is_of(bans) or change.is_of(granting):
-            return _restricting_part(change, is_ban=change.is_of(bans))
-        # The row whose meaning is unknown may be the very ban that seems to be gone.
-        return None if change.subject_type and (*change[:2], *change[3:5]) in doubted else change
+    Attributes:
+        links: Has the differences, which are in order of entity.
+        stored: The rows that were read from Ringward.
+        faults: As in ``WantedRows``.
+        lacking: Further entities that may lack a ban.
+        emptied: The deleted entities for which the tables produce no row.
+    """
 
-    def is_link(row: Row | Difference) -> bool:
-        return member_of(row) in denials.mixed and denials.is_link(row)
+    links: Links
+    order: Order
+    denials: Denials
+    stored: Collection[Row]
+    faults: Collection[Row]
+    lacking: Collection[str]
+    emptied: Collection[str]
 
-    unlinking = {each for each in rest if each.wanted is None and is_link(each) and first_step(each)}
-    parts = {each: None if each in unlinking else first_step(each) for each in rest}
-    refused = dict(repair([*filter(None, parts.values())]))
-    # An unknown value is harmless if its attribute can deny nothing.
-    held = {row[:2] for row in faults if row[3] or member_of(row) not in granting}
-    held |= {each[:2] for each in refused if not (each.is_removal or each.is_of(granting))}
-    unlinked = {row[:2] for row in faults if is_link(row)} | {each[:2] for each in refused if is_link(each)}
-    is_withheld = {
-        each: each[:2] in (unlinked if each in unlinking else held) for each, part in parts.items() if part != each
-    }
-    refused |= repair([each for each in is_withheld if not is_withheld[each]])
-    return Unwritten(refused, [each for each in is_withheld if is_withheld[each]], {":".join(each) for each in held})
+    def run(self, repair: Repair) -> Unwritten:
+        """Write the differences, except for those that are withheld or must wait."""
+        found = self.links.found
+        owners = {owner_of(each, self.links.leased) for each in found}
+        self.order.look_ahead(owners)
+        if self.order.is_behind(owners):
+            others = (each for each in found if any(stage < DeliveryStage.ALLOW for stage, _ in self._parts_of(each)))
+            allowing = owners - {owner_of(each, self.links.leased) for each in others} - {*map(entity_of, self.faults)}
+            self.order.wait_briefly(owners, allowing=allowing)
+        holds = self._holds({})
+        held = {*holds.lacking, *holds.heirs, *map(entity_of, self.faults)}
+        if not self.order.is_behind(owners):
+            if held.isdisjoint(each.entity for each in found) and not [*repair(found, keeps="all")]:
+                return Unwritten(holds=holds)
+            if not any(map(self.denials.is_linked, owners)):
+                failed = dict(repair([each for each in found if each.entity not in held], keeps="entities"))
+                found = [each for each in found if each in failed or each.entity in held]
+        left = Unwritten(holds=holds)
+        # A later stage's change of a row replaces its restricting part.
+        at_once = {each[:6]: each for changes in self._stages(found, left) for each in changes}
+        if [*repair([*at_once.values()], keeps="all")]:
+            left = Unwritten(holds=holds)
+            for changes in self._stages(found, left):
+                if refused := dict(repair(changes)):
+                    left.refused |= refused
+                    left.holds = self._holds(left.refused)
+        return left
+
+    def _stages(self, found: Iterable[Difference], left: Unwritten) -> Iterator[list[Difference]]:
+        """Yield the changes to write in each stage, given the holds at that time. Add the others to ``left``."""
+        by_stage = defaultdict(list)
+        for change in found:
+            for stage, part in self._parts_of(change):
+                by_stage[stage].append(part)
+        turns = self.order.turns()
+        left.waiting = turns.waiting
+        for stage, changes in sorted(by_stage.items()):
+            admitted = []
+            for each in changes:
+                if self._is_withheld(each, stage, left.holds):
+                    left.withheld.append(each)
+                elif self._stands_alone(each.entity) or turns.admits(
+                    owner_of(each, self.links.leased), stage, is_urgent=self._is_urgent(each)
+                ):
+                    admitted.append(each)
+                else:
+                    left.postponed.append(each)
+            yield admitted
+
+    def _parts_of(self, change: Difference) -> Iterator[tuple[DeliveryStage, Difference]]:
+        denials = self.denials
+        if change.is_of(denials.mixed):
+            yield (
+                DeliveryStage.REMOVE_MIXED
+                if change.wanted is None and change.subject_type
+                else DeliveryStage.ADD_MIXED,
+                change,
+            )
+        elif change.is_of(denials.bans) or change.is_of(denials.granting):
+            if part := _restricting_part(change, is_ban=change.is_of(denials.bans)):
+                yield DeliveryStage.RESTRICT, part
+            if part != change:
+                yield DeliveryStage.ALLOW, change
+        else:
+            yield DeliveryStage.RESTRICT, change
+
+    def _stands_alone(self, entity: str) -> bool:
+        """Return whether an entity's new state is the same whatever other entities have, so that it need not wait."""
+        return entity in self.emptied and not self.denials.is_linked(entity)
+
+    def _is_urgent(self, change: Difference) -> bool:
+        """Return whether a change may be meant as a ban or a revocation, as when someone joins or leaves a group."""
+        denials = self.denials
+        return change.is_of(denials.mixed) and not denials.is_link(change) and change.entity not in self.links.gone
+
+    def _is_withheld(self, change: Difference, stage: DeliveryStage, holds: Holds) -> bool:
+        if stage is DeliveryStage.ALLOW:
+            return change.entity in holds.lacking or change.entity in holds.heirs
+        if not change.is_of(self.denials.mixed):
+            return False
+        is_doubted = bool(change.subject_type) and (change.entity, change.subject) in holds.doubted
+        return is_doubted or (change.entity in holds.staying and self.denials.is_link(change))
+
+    def _holds(self, refused: Collection[Difference]) -> Holds:
+        denials = self.denials
+        # An unknown value is harmless if its attribute can deny nothing.
+        unwritten: list[Row | Difference] = [
+            *(row for row in self.faults if row[3] or member_of(row) not in denials.granting),
+            *(each for each in refused if not (each.is_removal or each.is_of(denials.granting))),
+        ]
+        lacking = {*self.lacking, *map(entity_of, unwritten)}
+        heirs = self.links.heirs_of(lacking)
+        staying = {entity_of(row) for row in unwritten if member_of(row) in denials.mixed and denials.is_link(row)}
+        if lacking:
+            staying |= lacking - {entity_of(row) for row in self.stored if member_of(row) not in denials.bans}
+        staying.update(heirs.entering)
+        kept = self.links.kept_bans(staying)
+        doubted = {(entity_of(row), subject_of(row)) for row in (*self.faults, *kept)}
+        return Holds(lacking | {*map(entity_of, kept)}, heirs.reasons, staying, kept, doubted)
+
+
+def owner_of(row: Difference, leased: Collection[str]) -> str:
+    """Return the entity on whose behalf a row is delivered: the row's own entity, or else its deleted subject."""
+    return row.entity if row.entity in leased else row.subject
 
 
 def _restricting_part(change: Difference, *, is_ban: bool) -> Difference | None:

@@ -11,6 +11,7 @@ from ..errors import CallFailed
 from . import tables
 from .delivery import BatchResult, Delivery, marks_of_refused
 from .journal import verify_next_entries
+from .order import DeliveryStage
 from .reconciliation import TooManyDeletions, reconcile
 from .resolution import resolve
 from .tables import Mark
@@ -29,10 +30,12 @@ def deliver_due(delivery: Delivery) -> int:
     """
     count = 0
     failures = dict[str, Exception]()
-    waiting = set[str]()
+    waiting = dict[str, DeliveryStage]()
     while True:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             due = tables.due_entities(transaction, except_types=failures)
+        earlier = waiting
+        waiting = {}
         by_type = defaultdict(list)
         for entity in due:
             by_type[parts_of(entity)[0]].append(entity)
@@ -40,16 +43,15 @@ def deliver_due(delivery: Delivery) -> int:
             try:
                 result = _deliver(delivery, kind, entities)
                 count += _delivered(result)
-                waiting = waiting.difference(entities).union(result.waiting)
+                waiting |= result.waiting
             except CallFailed:
                 raise
             except Exception as error:
                 failures[kind] = error
         has_more = _verify_deliveries(delivery)
-        if not (due or has_more):
+        # An entity that waits stays due if only a later one of its changes waits, perhaps for a type that has failed.
+        if not has_more and (not due or (waiting == earlier and len(waiting) == len(due))):
             break
-    # What these have waited for is delivered now. They go together, since two types may wait for each other.
-    count += sum(map(_delivered, delivery.deliver_waiting(sorted(waiting), wait_s=0)))
     if failures:
         raise next(iter(failures.values()))
     return count

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ringward.model.errors import InvalidRequest
-from ringward.sdk.outbox.tables import Mark, add_marks
+from ringward.sdk.outbox.tables import Mark, add_marks, is_next
 from ringward.sdk.outbox.triggers import installation as triggers
 from ringward.sdk.outbox.watches import ALL
 from ringward.tools.documents.documents import SourceDocument
@@ -22,6 +22,8 @@ COMPARISON = f"/{ALL}:"
 
 IS_COMPARISON = f"entity ~ '^[^:]*/{ALL}:'"
 IS_REFUSED = "(due_at > 0 AND error <> '')"
+IS_LOADED = "(SELECT compared_at IS NOT NULL FROM ringward_installation)"
+IS_NEXT = f"{is_next()} AND (due_at >= 0 OR {IS_LOADED})"
 OTHER_FILE = "RW001"
 """The SQLSTATE of ``expect``."""
 
@@ -36,7 +38,7 @@ CREATE TABLE {SCHEMA}.ringward_outbox (
   is_deleted boolean NOT NULL, due_at float8 NOT NULL, error text NOT NULL);
 CREATE INDEX ON {SCHEMA}.ringward_outbox (entity);
 CREATE INDEX ON {SCHEMA}.ringward_outbox (changed_at);
-CREATE INDEX ON {SCHEMA}.ringward_outbox (due_at);
+CREATE INDEX ON {SCHEMA}.ringward_outbox (due_at, changed_at);
 CREATE TABLE {SCHEMA}.ringward_leases (
   entity text COLLATE "C" PRIMARY KEY, holder text NOT NULL, ends_at float8 NOT NULL);
 CREATE TABLE {SCHEMA}.ringward_tenants (tenant text PRIMARY KEY);
@@ -76,10 +78,10 @@ BEGIN
     IF (SELECT min(due_at) FROM ringward_outbox) <= moment THEN
       RETURN QUERY SELECT entity FROM (
         (SELECT entity, 2 * row_number() OVER (ORDER BY changed_at DESC ROWS CURRENT ROW) AS place
-         FROM ringward_outbox AS mark WHERE changed_at IS NOT NULL AND {_IS_DUE}
+         FROM ringward_outbox AS mark WHERE due_at = 0 AND changed_at IS NOT NULL AND {_IS_DUE}
          ORDER BY changed_at DESC LIMIT most / 2) UNION ALL
         (SELECT entity, 2 * row_number() OVER (ORDER BY id) + 1 FROM ringward_outbox AS mark
-         WHERE {_IS_DUE} ORDER BY id LIMIT most / 2)
+         WHERE {_IS_DUE} AND {IS_NEXT} ORDER BY id LIMIT most / 2)
       ) AS both_ends GROUP BY entity ORDER BY min(place);
       EXIT WHEN FOUND;
     END IF;
@@ -198,6 +200,8 @@ def install(connections: Connections, file: SyncFile, *, abandons: bool) -> Sync
         if problem := triggers.audit(database, transaction).text:
             raise SyncFailed(problem)
         connection.fetch(_SAVE, file.document.place, file.document.text)
+        if not any(map(triggers.triggers_of(transaction).may_have_rows, mapping.watches)):  # nothing is to be loaded
+            connection.fetch("UPDATE ringward_installation SET compared_at = coalesce(compared_at, $1)", time.time())
         # A migration may have changed values without firing a trigger.
         add_marks(transaction, [Mark(COMPARISON, time.time())])
     return mapping

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby
 from math import inf
+from typing import Any
 
 import grpc
 
@@ -17,6 +18,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.sdk.declarations import Declaration, members_of
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
+from ringward.sdk.outbox.denials import members_in
 from ringward.sdk.outbox.leases import Heartbeat
 from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified, unqualified
 from ringward.sdk.outbox.watches import UNPLACED, parts_of
@@ -24,7 +26,7 @@ from ringward.tools.client.connection import NodeClient
 from ringward.tools.sync.connections import SCHEMA, StatementFailed
 from ringward.tools.sync.database import SyncDatabase, SyncTransaction
 from ringward.tools.sync.delivery import SyncDelivery, marks_by_transaction, rows_of_tenant
-from ringward.tools.sync.installation import OTHER_FILE
+from ringward.tools.sync.installation import IS_LOADED, IS_NEXT, OTHER_FILE
 from ringward.tools.sync.selects import tenants_by_id, tenants_of
 
 _log = logging.getLogger(__name__)
@@ -59,7 +61,8 @@ class SyncTarget:
     reached: str | None = None
     # The types whose tables could not be read, each with the time and the reason.
     _unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
-    _members: dict[str, tuple[float, Collection[str]]] = field(default_factory=dict)
+    _definitions: dict[str, tuple[float, Collection[Any]]] = field(default_factory=dict)
+    _loaded_stamp: str | None = None
     _recorded: set[str] = field(default_factory=set)
 
     def delivery(self, tenant: str) -> SyncDelivery:
@@ -128,7 +131,8 @@ class SyncTarget:
         ]:
             return self._drop(delivery, removed) + self._deliver(tenant, sorted({*entities} - {*removed}))
         try:
-            result = replace(delivery, members=self._members_of(delivery)).deliver_batch(entities) if entities else None
+            informed = replace(delivery, definitions=self._definitions_of(delivery), is_loaded=self._is_loaded())
+            result = informed.deliver_batch(entities) if entities else None
         except StatementFailed as error:
             if len(by_type) > 1:
                 return sum(self._deliver(tenant, each) for each in by_type.values())
@@ -146,14 +150,23 @@ class SyncTarget:
         self.record_tenant(tenant)
         return len(result.differences)
 
-    def _members_of(self, delivery: SyncDelivery) -> Collection[str]:
-        """Return the members of the tenant's schema. Only a fresh schema is a reason to refuse a row."""
-        read_at, members = self._members.get(delivery.database.tenant, (-inf, ()))
+    def _definitions_of(self, delivery: SyncDelivery) -> Collection[Any]:
+        """Return the entity definitions of the tenant's schema. Only a fresh schema is a reason to refuse a row."""
+        read_at, definitions = self._definitions.get(delivery.database.tenant, (-inf, ()))
         needed = members_of(delivery.database.declarations.values())
-        if time.monotonic() > read_at + _SCHEMA_AGE_S or any(each not in members for each in needed):
-            members = delivery.stored.members()
-            self._members[delivery.database.tenant] = time.monotonic(), members
-        return members
+        if time.monotonic() > read_at + _SCHEMA_AGE_S or not members_in(definitions).issuperset(needed):
+            definitions = delivery.stored.definitions()
+            self._definitions[delivery.database.tenant] = time.monotonic(), definitions
+        return definitions
+
+    def _is_loaded(self) -> bool:
+        database = self.database
+        if self._loaded_stamp != database.stamp:
+            with database.transaction() as transaction:
+                if not transaction.execute(f"SELECT 1 WHERE {IS_LOADED}"):
+                    return False
+            self._loaded_stamp = database.stamp
+        return True
 
     def _skip(self, kind: str, error: StatementFailed) -> None:
         if error.sqlstate == OTHER_FILE:
@@ -188,7 +201,8 @@ class SyncTarget:
     def _due_under(self, infix: str, limit: int) -> list[str]:
         """Return the names of some due marks that begin with a type and a text."""
         statement = (
-            "SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at = 0 ORDER BY entity LIMIT ?"
+            f"SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at <= 0 AND {IS_NEXT}"  # noqa: S608
+            " ORDER BY entity LIMIT ?"
         )
         after = infix[:-1] + chr(ord(infix[-1]) + 1)
         names: list[str] = []

@@ -1,0 +1,224 @@
+"""However a backlog is split into deliveries and requests, no check is allowed that the tables never allowed."""
+
+import pytest
+
+from ringward.sdk import rows
+from ringward.sdk.outbox import order
+from ringward.sdk.rows import StoredRows
+from tests.support.extended import if_extended
+from tests.support.seeds import seeded
+
+pytestmark = pytest.mark.slow
+
+SCHEMA = """
+entity user {}
+entity team { relation member @user }
+entity folder {
+  relation parent @folder
+  relation viewer @user @team#member
+  relation barred @user BARRED
+  permission denied = barred INHERITED
+  permission view = (viewer or parent.view) not denied
+}
+entity document {
+  relation parent @folder
+  relation viewer @user @team#member
+  relation barred @user BARRED
+  permission view = (viewer or parent.view) not (barred INHERITED)
+}
+"""
+PLAIN = SCHEMA.replace("BARRED", "").replace("INHERITED", "")
+MIXED = SCHEMA.replace("BARRED", "@team#member").replace("INHERITED", "or parent.denied")
+"""Memberships and links can both deny and allow."""
+
+TABLES = """
+CREATE TABLE teams (id int PRIMARY KEY);
+CREATE TABLE members (team int REFERENCES teams, person text);
+CREATE TABLE folders (id int PRIMARY KEY, parent int REFERENCES folders);
+CREATE TABLE documents (id int PRIMARY KEY, parent int REFERENCES folders);
+CREATE TABLE folder_shares (id int REFERENCES folders, role text, person text, team int REFERENCES teams);
+CREATE TABLE document_shares (id int REFERENCES documents, role text, person text, team int REFERENCES teams);
+"""
+ROWS = """
+INSERT INTO teams VALUES (1), (2); INSERT INTO folders VALUES (1, NULL), (2, 1), (3, NULL);
+INSERT INTO documents VALUES (1, 2), (2, 2), (3, 3)
+"""
+FILE = """
+entities: {team: teams.id, folder: folders.id, document: documents.id}
+tables:
+  - {table: members, rows: "team:{team}#member@user:{person}"}
+""" + "".join(
+    f"""
+  - {{table: {kind}s, rows: "{kind}:{{id}}#parent@folder:{{parent}}"}}
+  - table: {kind}_shares
+    roles: {{viewer: viewer, barred: barred}}
+    rows: "{kind}:{{id}}#{{role}}@user:{{person}}"
+  - {{table: {kind}_shares, where: {{role: viewer}}, rows: "{kind}:{{id}}#viewer@team:{{team}}#member"}}
+"""
+    for kind in ("folder", "document")
+)
+TEAM_BANS = """
+  - {table: folder_shares, where: {role: barred}, rows: "folder:{id}#barred@team:{team}#member"}
+  - {table: document_shares, where: {role: barred}, rows: "document:{id}#barred@team:{team}#member"}
+"""
+USERS = ["ann", "eve"]
+CHECKS = [(user, kind, key) for user in USERS for kind in ("folder", "document") for key in (1, 2, 3)]
+
+
+def allowed_by_tables(app, *, is_mixed):
+    members = {*app.sql("SELECT * FROM members")}
+    parents = {kind: dict(app.sql(f"SELECT * FROM {kind}s")) for kind in ("folder", "document")}
+    shares = {kind: app.sql(f"SELECT * FROM {kind}_shares") for kind in parents}
+
+    def has(role, user, kind, key):
+        counts_teams = is_mixed or role == "viewer"
+        own = (each[2:] for each in shares[kind] if each[:2] == (key, role))
+        return any(person == user or (counts_teams and (team, user) in members) for person, team in own)
+
+    def is_denied(user, kind, key):
+        parent = parents[kind][key]
+        return has("barred", user, kind, key) or (is_mixed and parent and is_denied(user, "folder", parent))
+
+    def views(user, kind, key):
+        parent = parents[kind][key]
+        is_granted = has("viewer", user, kind, key) or (parent and views(user, "folder", parent))
+        return is_granted and not is_denied(user, kind, key)
+
+    return {each for each in CHECKS if views(*each)}
+
+
+def allowed_by_ringward(app):
+    answers = app.client.check_many([(f"user:{user}", "view", f"{kind}:{key}") for user, kind, key in CHECKS])
+    return {each for each, is_allowed in zip(CHECKS, answers, strict=True) if is_allowed}
+
+
+def share_change(random):
+    table, role = f"{random.choice(['folder', 'document'])}_shares", random.choice(["viewer", "viewer", "barred"])
+    subject = random.choice([f"'{random.choice(USERS)}', NULL", f"NULL, {random.randint(1, 2)}"])
+    key = random.randint(1, 3)
+    return random.choice(
+        [f"INSERT INTO {table} VALUES ({key}, '{role}', {subject})", f"DELETE FROM {table} WHERE id = {key}"]
+    )
+
+
+def link_change(random):
+    user, team, key = random.choice(USERS), random.randint(1, 2), random.randint(1, 3)
+    return random.choice(
+        [
+            f"INSERT INTO members VALUES ({team}, '{user}')",
+            f"DELETE FROM members WHERE (team, person) = ({team}, '{user}')",
+            f"UPDATE documents SET parent = {random.randint(1, 3)} WHERE id = {key}",
+            f"UPDATE folders SET parent = NULLIF({random.randrange(key)}, 0) WHERE id = {key}",
+        ]
+    )
+
+
+def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed):
+    """Commit each backlog's transactions, and deliver them in random pieces. Return what was allowed wrongly."""
+    send, possible, wrong = StoredRows._send, set(), []
+
+    def checking(*arguments):
+        token = send(*arguments)
+        wrong.extend(allowed_by_ringward(app) - possible)
+        return token
+
+    monkeypatch.setattr(order, "_PAUSES_S", ())
+    monkeypatch.setattr(StoredRows, "_send", checking)
+    with app.target() as target:
+        for backlog in backlogs:
+            monkeypatch.setattr(rows, "_CHANGES_PER_CALL", random.choice([1, 1000]))
+            possible = allowed_by_tables(app, is_mixed=is_mixed)
+            for statements in backlog:
+                app.commit(*statements)
+                possible |= allowed_by_tables(app, is_mixed=is_mixed)
+            size = random.choice([1, 1, 2, 100])
+            while names := sorted(target.due_marks(wait_s=0)):
+                target.deliver(random.sample(names, min(size, len(names))))
+            assert allowed_by_ringward(app) == allowed_by_tables(app, is_mixed=is_mixed)
+    return wrong
+
+
+def set_up(app, *, is_mixed):
+    app.set_up(FILE + TEAM_BANS * is_mixed, tables=TABLES, schema=MIXED if is_mixed else PLAIN)
+    assert app.change(ROWS) == "visible"
+
+
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
+def test_a_backlog_of_bans_and_grants_allows_only_what_a_commit_allowed(empty, monkeypatch, seed):
+    random = seeded(seed)
+    set_up(empty, is_mixed=False)
+    backlogs = (
+        [[random.choice([share_change, link_change])(random) for _ in range(4)] for _ in range(random.randint(1, 3))]
+        for _ in range(60 if seed else 15)
+    )
+    assert wrong_allows(empty, monkeypatch, random, backlogs, is_mixed=False) == []
+
+
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
+def test_so_does_a_transaction_that_also_changes_a_mixed_row(empty, monkeypatch, seed):
+    random = seeded(seed)
+    set_up(empty, is_mixed=True)
+    backlogs = ([[link_change(random), *(share_change(random) for _ in range(6))]] for _ in range(60 if seed else 15))
+    assert wrong_allows(empty, monkeypatch, random, backlogs, is_mixed=True) == []
+
+
+def deliver_only(app, *names):
+    with app.target() as target:
+        target.deliver(names)
+
+
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_a_new_member_does_not_get_what_the_same_transaction_takes_from_the_team(empty, is_mixed):
+    set_up(app := empty, is_mixed=is_mixed)
+    app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
+    receipt = app.commit("INSERT INTO members VALUES (1, 'eve')", "DELETE FROM document_shares")
+    deliver_only(app, "team:1")
+    assert (app.allows("eve"), app.wait(receipt)) == (False, "pending")
+    app.deliver()
+    assert ("team:1#member@user:eve" in app.stored(), app.wait(receipt)) == (True, "visible")
+
+
+def test_a_new_member_does_not_get_what_an_earlier_transaction_takes_from_the_team(empty):
+    set_up(app := empty, is_mixed=False)
+    app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
+    app.commit("DELETE FROM document_shares")
+    app.commit("INSERT INTO members VALUES (1, 'eve')")
+    deliver_only(app, "team:1")
+    assert not app.allows("eve")
+
+
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_leaving_a_team_waits_for_no_backlog(empty, is_mixed):
+    set_up(app := empty, is_mixed=is_mixed)
+    app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1); INSERT INTO members VALUES (1, 'eve')")
+    app.commit("INSERT INTO document_shares VALUES (2, 'viewer', 'ann', NULL)")
+    receipt = app.commit("DELETE FROM members")
+    deliver_only(app, "team:1")
+    assert (app.allows("eve"), app.wait(receipt)) == (False, "visible")
+
+
+def test_documents_wait_neither_for_each_other_nor_for_later_changes(empty):
+    set_up(app := empty, is_mixed=True)
+    app.commit("INSERT INTO document_shares SELECT id, 'viewer', 'ann' FROM documents")
+    app.commit("INSERT INTO members VALUES (1, 'eve')")
+    deliver_only(app, "document:1")
+    assert app.allows("ann")
+
+
+def test_a_change_that_waits_is_not_due(empty):
+    set_up(app := empty, is_mixed=False)
+    app.commit("DELETE FROM documents WHERE id = 3", "INSERT INTO members VALUES (1, 'eve')")
+    deliver_only(app, "team:1")
+    with app.target() as target:
+        assert target.due_marks(wait_s=0) == ["document:3"]
+
+
+def test_no_grant_precedes_the_first_load_of_the_bans(empty):
+    app = empty
+    rows = f"{ROWS}; INSERT INTO document_shares VALUES (1, 'barred', NULL, 1); INSERT INTO members VALUES (1, 'eve')"
+    app.set_up(FILE + TEAM_BANS, tables=TABLES + rows, schema=MIXED)
+    receipt = app.commit("INSERT INTO document_shares VALUES (1, 'viewer', 'eve'), (1, 'viewer', 'ann')")
+    app.deliver()
+    assert (app.allows("eve"), app.wait(receipt)) == (False, "pending")
+    app.command("run", "--once")
+    assert (app.allows("eve"), app.allows("ann"), app.wait(receipt)) == (False, True, "visible")
