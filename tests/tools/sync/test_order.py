@@ -191,9 +191,18 @@ def test_a_new_member_does_not_get_what_an_earlier_transaction_takes_from_the_te
 def test_leaving_a_team_waits_for_no_backlog(empty, is_mixed):
     set_up(app := empty, is_mixed=is_mixed)
     app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1); INSERT INTO members VALUES (1, 'eve')")
-    app.commit("INSERT INTO document_shares VALUES (2, 'viewer', 'ann', NULL)")
-    receipt = app.commit("DELETE FROM members")
+    app.commit("INSERT INTO document_shares VALUES (2, 'viewer', 'ann', NULL); INSERT INTO members VALUES (1, 'ann')")
+    app.commit("DELETE FROM members WHERE person = 'eve'")
     deliver_only(app, "team:1")
+    assert not app.allows("eve")
+
+
+def test_nor_does_the_deletion_of_a_document(empty):
+    set_up(app := empty, is_mixed=True)
+    app.change("INSERT INTO folder_shares VALUES (1, 'viewer', 'eve', NULL)")
+    app.commit("INSERT INTO members VALUES (1, 'ann')")
+    receipt = app.commit("DELETE FROM documents WHERE id = 1")
+    deliver_only(app, "document:1")
     assert (app.allows("eve"), app.wait(receipt)) == (False, "visible")
 
 

@@ -16,7 +16,7 @@ class Denials:
     Members are given as ``type.name``. Everything raises CallFailed.
 
     Args:
-        definitions: The result of ``StoredRows.definitions``, if the caller has a recent one.
+        definitions: The result of ``StoredRows.definitions``, if the caller has a recent one. It is used for links only.
     """
 
     def __init__(self, stored: StoredRows, definitions: Collection[Any] = ()) -> None:
@@ -37,7 +37,7 @@ class Denials:
     @cached_property
     def granting(self) -> set[str]:
         """The members that only allow it. One that the schema lacks may have been meant as a ban."""
-        return members_in(self._definitions) - {*self.bans, *self.mixed}
+        return members_in(self._stored.definitions()) - {*self.bans, *self.mixed}
 
     @cached_property
     def linked(self) -> set[str]:

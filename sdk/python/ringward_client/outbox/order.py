@@ -60,12 +60,12 @@ class Turns:
         """Return whether an entity may write a change, and otherwise make it wait. Ask in the order of the stages.
 
         Args:
-            is_urgent: Whether the change waits only for the rest of its own transaction.
+            is_urgent: Whether the change waits only for the rest of the entity's newest transaction.
         """
         is_linked = self._denials.is_linked(entity)
         span = self._spans.get(entity, _ChangeTimes())
         horizon = self._horizons[is_linked][stage]
-        if horizon > span.newest or (is_urgent and horizon < span.oldest):
+        if horizon > span.newest or (is_urgent and horizon < span.newest):
             return True
         self.waiting.setdefault(entity, stage)
         for times in self._horizons.values() if is_linked else [self._horizons[True]]:

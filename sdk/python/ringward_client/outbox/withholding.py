@@ -123,11 +123,10 @@ class GuardedWrite:
         for stage, changes in sorted(by_stage.items()):
             admitted = []
             for each in changes:
+                owner = owner_of(each, self.links.leased)
                 if self._is_withheld(each, stage, left.holds):
                     left.withheld.append(each)
-                elif self._stands_alone(each.entity) or turns.admits(
-                    owner_of(each, self.links.leased), stage, is_urgent=self._is_urgent(each)
-                ):
+                elif self._stands_alone(owner) or turns.admits(owner, stage, is_urgent=self._is_urgent(each)):
                     admitted.append(each)
                 else:
                     left.postponed.append(each)
@@ -136,12 +135,8 @@ class GuardedWrite:
     def _parts_of(self, change: Difference) -> Iterator[tuple[DeliveryStage, Difference]]:
         denials = self.denials
         if change.is_of(denials.mixed):
-            yield (
-                DeliveryStage.REMOVE_MIXED
-                if change.wanted is None and change.subject_type
-                else DeliveryStage.ADD_MIXED,
-                change,
-            )
+            is_removed = change.wanted is None and change.subject_type
+            yield DeliveryStage.REMOVE_MIXED if is_removed else DeliveryStage.ADD_MIXED, change
         elif change.is_of(denials.bans) or change.is_of(denials.granting):
             if part := _restricting_part(change, is_ban=change.is_of(denials.bans)):
                 yield DeliveryStage.RESTRICT, part
@@ -151,7 +146,7 @@ class GuardedWrite:
             yield DeliveryStage.RESTRICT, change
 
     def _stands_alone(self, entity: str) -> bool:
-        """Return whether an entity's new state is the same whatever other entities have, so that it need not wait."""
+        """Return whether no check will read both an entity and another one, so that its change need not wait."""
         return entity in self.emptied and not self.denials.is_linked(entity)
 
     def _is_urgent(self, change: Difference) -> bool:
