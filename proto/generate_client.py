@@ -31,6 +31,7 @@ from ringward.proto.ringward.v1 import (
     inspect_pb2,
     lease_pb2,
     lookup_pb2,
+    preview_pb2,
     relationships_pb2,
 )
 
@@ -57,6 +58,7 @@ _METHODS: list[tuple[Any, str, str]] = [
     (changes_pb2, "Changes", "Apply"),
     (changes_pb2, "Changes", "Add"),
     (changes_pb2, "Changes", "Delete"),
+    (preview_pb2, "Preview", "PreviewApply"),
     (cascade_pb2, "Cascade", "Plan"),
     (cascade_pb2, "Cascade", "Apply"),
     (erasure_pb2, "Erasure", "Erase"),

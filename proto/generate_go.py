@@ -32,6 +32,7 @@ from ringward.proto.ringward.v1 import (
     grants_pb2,
     insight_pb2,
     lookup_pb2,
+    preview_pb2,
     relationships_pb2,
 )
 
@@ -52,6 +53,7 @@ _METHODS: list[tuple[Any, str, tuple[str, ...]]] = [
     (grants_pb2, "Grants", ("List",)),
     (insight_pb2, "Insight", ("Explain",)),
     (lookup_pb2, "Lookup", ("Subjects", "Filter")),
+    (preview_pb2, "Preview", ("PreviewApply",)),
     (relationships_pb2, "Relationships", ("Read", "Count")),
 ]
 # Fields that the client does not use are left out, with the types that only they refer to.

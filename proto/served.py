@@ -19,6 +19,7 @@ from ringward.proto.ringward.v1 import (
     lookup_pb2,
     past_pb2,
     playground_pb2,
+    preview_pb2,
     relationships_pb2,
     undo_pb2,
 )
@@ -40,6 +41,7 @@ SERVICE_FILES = (
     past_pb2.DESCRIPTOR,
     undo_pb2.DESCRIPTOR,
     cascade_pb2.DESCRIPTOR,
+    preview_pb2.DESCRIPTOR,
     lease_pb2.DESCRIPTOR,
     cluster_pb2.DESCRIPTOR,
 )

@@ -14,7 +14,8 @@ relationship are its optional start and end, and it is *pending* until its start
 
 The other modules are what both stores share:
 
-    writing         write_queue.py and write_set.py (group commit), stripes.py, atomic.py, changes.py, schedule.py
+    writing         write_queue.py and write_set.py (group commit), stripes.py, atomic.py, changes.py, schedule.py,
+                    edits.py (what a change would do, for a preview)
     renames         renames/, with the writes of both names
     schemas         row_groups.py, which counts the rows that a new version would orphan or revive
     reading         lists.py, scans/, matches.py (all rows of a filter), commit_changes.py (the change feed)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, AttributeValue
@@ -36,6 +37,12 @@ class Wanted:
     subjects: tuple[str, ...] = ()
     attributes: tuple[str, ...] = ()
     is_partial: bool = field(default=False, kw_only=True)
+
+
+@lru_cache(1024)
+def membership_of(relation: str) -> Wanted:
+    """Return the selection that tests whether one relation holds the subject."""
+    return Wanted(memberships=(relation,))
 
 
 class EntityRead(NamedTuple):

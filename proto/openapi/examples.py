@@ -54,6 +54,10 @@ def _tuple(text: str) -> dict[str, Any]:
 _METADATA = {"depth": 20}
 _ANA = _subject("user:ana")
 _PLAN = _entity("document:plan")
+_UNBLOCKING = {
+    "deletes": [{"tuple_filter": {"entity": {"type": "document", "ids": ["plan"]}, "relation": "blocked"}}],
+    "relationships": [{"tuple": _tuple("document:plan#owner@user:max")}],
+}
 _CASCADE = {"entities": [_entity("folder:archive")], "belongs_to": [{"type": "document", "relation": "folder"}]}
 
 EXAMPLES: Mapping[str, Any] = {
@@ -220,6 +224,11 @@ EXAMPLES: Mapping[str, Any] = {
     "ringward.v1.Cascade.Plan": _CASCADE,
     "ringward.v1.Cascade.Apply": {**_CASCADE, "plan_id": "8c1d7b0e52f9a634"},
     "ringward.v1.Restrictions.PlanDelete": {
+        "filters": [{"tuple_filter": {"entity": {"type": "document"}, "relation": "blocked"}}]
+    },
+    "ringward.v1.Restrictions.PlanApply": _UNBLOCKING,
+    "ringward.v1.Preview.PreviewApply": _UNBLOCKING,
+    "ringward.v1.Preview.PreviewDelete": {
         "filters": [{"tuple_filter": {"entity": {"type": "document"}, "relation": "blocked"}}]
     },
     "ringward.v1.Backup.ListTenants": {"page_size": 50},

@@ -78,6 +78,17 @@ func (w TimedWriter) Apply(ctx context.Context, change Change) (Result, error) {
 }
 
 func (c *Client) apply(ctx context.Context, change Change, notAfter *time.Time) (Result, error) {
+	request, err := c.applyRequest(change, notAfter)
+	if err != nil {
+		return Result{}, err
+	}
+	if change.Reason != "" {
+		c = c.Using(WithReason(change.Reason))
+	}
+	return c.commit(ctx, "/ringward.v1.Changes/Apply", request)
+}
+
+func (c *Client) applyRequest(change Change, notAfter *time.Time) (*wire.ApplyRequest, error) {
 	var e encoder
 	encoded := e.facts(change.Write)
 	request := &wire.ApplyRequest{TenantId: c.tenant, Relationships: encoded.relationships, Attributes: encoded.attributes}
@@ -100,13 +111,7 @@ func (c *Client) apply(ctx context.Context, change Change, notAfter *time.Time) 
 	for _, selection := range change.Delete {
 		request.Deletes = append(request.Deletes, e.filters(selection)...)
 	}
-	if e.err != nil {
-		return Result{}, e.err
-	}
-	if change.Reason != "" {
-		c = c.Using(WithReason(change.Reason))
-	}
-	return c.commit(ctx, "/ringward.v1.Changes/Apply", request)
+	return request, e.err
 }
 
 func (c *Client) commit(ctx context.Context, method string, request any) (Result, error) {

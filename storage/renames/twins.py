@@ -53,7 +53,7 @@ class TwinWriter:
         log = self._logs.get(tenant, NO_RENAMES)
         while True:
             try:
-                expanded = _expanded(change, schema, log) if log else change
+                expanded = expanded_change(change, schema, log)
                 return await self._queue.apply(
                     tenant, expanded, schema=schema, renames=log, author=author, not_after=not_after
                 )
@@ -125,8 +125,10 @@ def with_twins(changes: Changeset, log: RenameLog) -> Changeset:
     )
 
 
-def _expanded(change: AtomicChange, schema: RequiredSchema | None, log: RenameLog) -> AtomicChange:
+def expanded_change(change: AtomicChange, schema: RequiredSchema | None, log: RenameLog) -> AtomicChange:
     """Return a change for both names of each live rename; raise NotFound if it has a name that was dropped."""
+    if not log:
+        return change
     log.ensure_not_dropped(names_in_change(change))
     if schema is not None and not schema.is_copy:
         if error := log.retirement(schema.names, schema.era):

@@ -51,7 +51,7 @@ def test_every_operation_and_every_type_is_explained() -> None:
 
 def test_every_request_has_an_example() -> None:
     with_body = [operation for operation in OPERATIONS if "requestBody" in operation]
-    assert len(with_body) == 67
+    assert len(with_body) == 70
     assert [
         op["operationId"] for op in with_body if "example" not in op["requestBody"]["content"]["application/json"]
     ] == []
@@ -130,6 +130,7 @@ def test_every_operation_documents_its_errors(operation: dict[str, Any]) -> None
         )
         usual = {"200", "400", "401", "404", "429", "500", "503", "504"}
         conditional = {"changesApply", "changesAdd", "undoPlan", "undoApply", "cascadePlan", "cascadeApply", "leaseSet"}
+        conditional |= {"restrictionsPlanApply", "previewPreviewApply"}
         conditional.add("clusterDrain")  # the node may be in no cluster
         has_preconditions = {"409"} if operation["operationId"] in conditional else set()
         assert set(operation["responses"]) == usual | can_be_off | {"403"} | has_preconditions

@@ -38,7 +38,7 @@ def test_writes_are_the_rpcs_that_change_what_is_stored():
     roles = (Role.WRITE_DATA, Role.WRITE_SCHEMA, Role.ADMIN)
     # The lease and the members are settings: a failure to change them says nothing about grants and revocations.
     of_settings = {"ringward.v1.Lease/Show", "ringward.v1.Lease/Set", "ringward.v1.Cluster/Drain"}
-    previews = {"ringward.v1.Restrictions/PlanDelete"}
+    previews = {"ringward.v1.Restrictions/PlanDelete", "ringward.v1.Restrictions/PlanApply"}
     assert writes | of_settings | previews == {name for name in RPCS if REQUIREMENTS[f"/{name}"].role in roles}
     assert writes == {name for name, rpc in RPCS.items() if rpc.writes}
     services = {"Data", "Changes", "Schema", "Tenancy", "Bundle", "Erasure", "Backup", "Undo", "Cascade"}

@@ -567,7 +567,7 @@ class PermissionImpact(_message.Message):
     def __init__(self, entity_type: _Optional[str] = ..., permission: _Optional[str] = ..., affected: _Optional[bool] = ..., incomplete: _Optional[str] = ..., changes: _Optional[_Iterable[_Union[AccessChange, _Mapping[str, object]]]] = ..., may_widen: _Optional[bool] = ..., may_narrow: _Optional[bool] = ..., summary: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AccessChange(_message.Message):
-    __slots__ = ("kind", "subject_type", "everyone", "subjects", "entities", "unstored_entities", "examples")
+    __slots__ = ("kind", "subject_type", "everyone", "subjects", "entities", "unstored_entities", "examples", "as_of")
     KIND_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_TYPE_FIELD_NUMBER: _ClassVar[int]
     EVERYONE_FIELD_NUMBER: _ClassVar[int]
@@ -575,6 +575,7 @@ class AccessChange(_message.Message):
     ENTITIES_FIELD_NUMBER: _ClassVar[int]
     UNSTORED_ENTITIES_FIELD_NUMBER: _ClassVar[int]
     EXAMPLES_FIELD_NUMBER: _ClassVar[int]
+    AS_OF_FIELD_NUMBER: _ClassVar[int]
     kind: AccessChangeKind
     subject_type: str
     everyone: bool
@@ -582,7 +583,8 @@ class AccessChange(_message.Message):
     entities: int
     unstored_entities: bool
     examples: _containers.RepeatedCompositeFieldContainer[ChangedCheck]
-    def __init__(self, kind: _Optional[_Union[AccessChangeKind, str]] = ..., subject_type: _Optional[str] = ..., everyone: _Optional[bool] = ..., subjects: _Optional[int] = ..., entities: _Optional[int] = ..., unstored_entities: _Optional[bool] = ..., examples: _Optional[_Iterable[_Union[ChangedCheck, _Mapping[str, object]]]] = ...) -> None: ...
+    as_of: _timestamp_pb2.Timestamp
+    def __init__(self, kind: _Optional[_Union[AccessChangeKind, str]] = ..., subject_type: _Optional[str] = ..., everyone: _Optional[bool] = ..., subjects: _Optional[int] = ..., entities: _Optional[int] = ..., unstored_entities: _Optional[bool] = ..., examples: _Optional[_Iterable[_Union[ChangedCheck, _Mapping[str, object]]]] = ..., as_of: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class ChangedCheck(_message.Message):
     __slots__ = ("entity_id", "subject_id")

@@ -8,7 +8,7 @@ attributes. The *outbox* copies their changes to Ringward. A *list filter* is an
 
     the interface     clients.py, values.py, errors.py, typed.py (for generated types), pending.py (a missing await)
     operations        operations.py (checks and lookups), data.py, cascade.py, administration.py, watching.py with
-                      feed.py, grants.py, read_lease.py (waits before success is reported from reads alone)
+                      feed.py, grants.py, previews.py, read_lease.py (waits before success is reported from reads alone)
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens),
                       idle_timer.py (silent streams)
     tracing           instrumented.py (streams under OpenTelemetry's instrumentation)
@@ -27,6 +27,7 @@ from .declarations import Entity, InvalidDeclaration, Related
 from .errors import CallFailed, Denied, InvalidReference, PreconditionFailed, TooLarge, TooMany, Unavailable
 from .grants import Grant
 from .outbox.reconciliation import TooManyDeletions
+from .previews import AccessChange, ChangedCheck, PermissionImpact, Preview
 from .values import (
     Attribute,
     Ban,
@@ -53,6 +54,7 @@ from .values import (
 )
 
 __all__ = [
+    "AccessChange",
     "AsyncClient",
     "Attribute",
     "Ban",
@@ -60,6 +62,7 @@ __all__ = [
     "CascadeCount",
     "CascadePlan",
     "CascadeResult",
+    "ChangedCheck",
     "Client",
     "Commit",
     "Condition",
@@ -76,7 +79,9 @@ __all__ = [
     "LostPast",
     "LostRestriction",
     "Match",
+    "PermissionImpact",
     "PreconditionFailed",
+    "Preview",
     "Related",
     "Relationship",
     "SharedEntity",

@@ -10,7 +10,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Concatenate, Self
 
-from . import administration, cascade, data, operations, watching
+from . import administration, cascade, data, operations, previews, watching
 from .connection import (
     DEFAULT_ADDRESS,
     DEFAULT_TENANT,
@@ -203,6 +203,7 @@ class Client(_ClientBase):
     add = _blocking(data.add)
     delete = _blocking(data.delete)
     apply = _blocking(data.apply)
+    preview = _blocking(previews.preview)
     plan_cascade = _blocking(cascade.plan_cascade)
     apply_cascade = _blocking(cascade.apply_cascade)
     write_schema = _blocking(administration.write_schema)
@@ -251,6 +252,7 @@ class AsyncClient(_ClientBase):
     add = _awaited(data.add)
     delete = _awaited(data.delete)
     apply = _awaited(data.apply)
+    preview = _awaited(previews.preview)
     plan_cascade = _awaited(cascade.plan_cascade)
     apply_cascade = _awaited(cascade.apply_cascade)
     write_schema = _awaited(administration.write_schema)

@@ -146,22 +146,12 @@ def apply(
     Raises:
         PreconditionFailed: A precondition does not hold.
     """
-    # A ``Match`` of an entity alone gives two filters: for relationships, then for attributes. ``must_exist`` takes
-    # only the first.
-    required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
-    forbidden = [
-        {"must_not_exist": where} for each in encoding.listed(must_not_exist) for where in encoding.filters_of(each)
-    ]
-    written, attributes = encoding.fact_fields(write)
     call = new_call(
         scope,
         "/ringward.v1.Changes/Apply",
         "ringward.v1.Apply",
         tenant_id=scope.tenant,
-        preconditions=required + forbidden,
-        deletes=[where for each in encoding.listed(delete) for where in encoding.filters_of(each)],
-        relationships=written,
-        attributes=attributes,
+        **change_fields(must_exist=must_exist, must_not_exist=must_not_exist, delete=delete, write=write),
         not_after=None if not_after is None else encoding.exact_timestamp(not_after),
     )
     call = call._replace(reason=reason)
@@ -170,6 +160,29 @@ def apply(
     ensure_complete(scope, bool(token), "a snap token")
     token.deleted = response.deleted
     return token
+
+
+def change_fields(
+    *,
+    must_exist: Iterable[Selection],
+    must_not_exist: Iterable[Selection],
+    delete: Iterable[Selection],
+    write: Iterable[Fact],
+) -> Fields:
+    """Return the request fields that describe an atomic change."""
+    # A ``Match`` of an entity alone gives two filters: for relationships, then for attributes. ``must_exist`` takes
+    # only the first.
+    required = [{"must_exist": encoding.filters_of(each)[0]} for each in encoding.listed(must_exist)]
+    forbidden = [
+        {"must_not_exist": where} for each in encoding.listed(must_not_exist) for where in encoding.filters_of(each)
+    ]
+    written, attributes = encoding.fact_fields(write)
+    return {
+        "preconditions": required + forbidden,
+        "deletes": [where for each in encoding.listed(delete) for where in encoding.filters_of(each)],
+        "relationships": written,
+        "attributes": attributes,
+    }
 
 
 def _with_mark(scope: Scope, call: Call) -> Call:

@@ -24,6 +24,7 @@ import type {
   WatchOptions,
   WriteSchemaOptions,
 } from "./options.js";
+import { type Preview, type PreviewOptions, previewOf, previewTimeLimitMs } from "./preview.js";
 import type { ColumnName, Entity, EntityType, EntityWith, Permission, Schema, TypeOf } from "./schema.js";
 import type {
   Attribute,
@@ -367,6 +368,20 @@ export class Client<S extends Schema = Schema> {
     const reply = await this.#dataChange("apply", body, others);
     const deleted = body.deletes.length > 0 ? reply.get("deleted").integer() : 0;
     return { snapToken: reply.get("snap_token").string(), deleted };
+  }
+
+  /**
+   * Returns who would gain and who would lose access if `apply` made a change, and changes nothing. Needs the role
+   * `read`, and throws where `apply` would. What the node cannot compare within the timeout is `incomplete`.
+   */
+  async preview(change: Change<S>, options: PreviewOptions = {}): Promise<Preview> {
+    const call = this.#calls(options, "examples");
+    const body = {
+      ...encode.change(change, this.#options.schema),
+      time_limit_ms: previewTimeLimitMs(this.#timeoutMs),
+      examples: options.examples,
+    };
+    return previewOf(await this.#connection.send("read", call("preview/apply", body)));
   }
 
   /**

@@ -13,6 +13,7 @@ export {
 } from "./errors.js";
 export type { Grant } from "./grants.js";
 export type * from "./options.js";
+export type { AccessChange, ChangedCheck, PermissionImpact, Preview, PreviewOptions } from "./preview.js";
 export type {
   AttributeKind,
   ColumnName,

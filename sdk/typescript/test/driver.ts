@@ -20,6 +20,21 @@ const ERRORS = [
 
 let client: rw.Client;
 let plan: rw.CascadePlan;
+
+function change(parts: Record<string, Parameters<typeof value>[0][] | undefined>) {
+  const part = (name: string) => parts[name]?.map(value) ?? [];
+  const preconditions = { mustExist: part("must_exist"), mustNotExist: part("must_not_exist") };
+  return { ...preconditions, delete: part("delete"), write: part("write") };
+}
+
+/** Returns a result with the names of the Python client, and with times as Unix seconds. */
+function inSnakeCase(result: unknown): unknown {
+  if (result instanceof Date) return result.getTime() / 1000;
+  if (Array.isArray(result)) return result.map(inSnakeCase);
+  if (typeof result !== "object" || result === null) return result ?? null;
+  const name = (key: string) => key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+  return Object.fromEntries(Object.entries(result).map(([key, part]) => [name(key), inSnakeCase(part)]));
+}
 let commits: AsyncGenerator<rw.Commit, void> | undefined;
 
 const operations: Record<string, (request: Json) => unknown> = {
@@ -73,12 +88,8 @@ const operations: Record<string, (request: Json) => unknown> = {
   write: (r) => client.write(r.facts.map(value), applyOptions(r)).then(plainChange),
   add: ({ facts, reason }) => client.add(facts.map(value), { reason }).then(plainChange),
   delete: (r) => client.delete(r.selections.map(value), applyOptions(r)).then(plainChange),
-  apply(r) {
-    const part = (name: string) => r[name]?.map(value) ?? [];
-    const preconditions = { mustExist: part("must_exist"), mustNotExist: part("must_not_exist") };
-    const change = { ...preconditions, delete: part("delete"), write: part("write") };
-    return client.apply(change, applyOptions(r)).then(plainChange);
-  },
+  apply: (r) => client.apply(change(r), applyOptions(r)).then(plainChange),
+  preview: (r) => client.preview(change(r), { examples: r.examples }).then(inSnakeCase),
   async plan_cascade(r) {
     plan = JSON.parse(JSON.stringify(await client.planCascade(r.entities, { belongsTo: r.belongs_to })));
     return plainEffects(plan);

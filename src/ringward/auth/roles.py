@@ -96,6 +96,9 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Cascade/Plan": Requirement(Role.READ, second_role=Role.WRITE_DATA),
     "/ringward.v1.Cascade/Apply": Requirement(Role.WRITE_DATA, second_role=Role.READ),
     "/ringward.v1.Restrictions/PlanDelete": _WRITE_DATA,  # names rows only to a caller that may read
+    "/ringward.v1.Restrictions/PlanApply": _WRITE_DATA,
+    "/ringward.v1.Preview/PreviewApply": _READ,  # tells only what follows from the schema and the stored rows
+    "/ringward.v1.Preview/PreviewDelete": _READ,
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
     "/ringward.v1.Inspect/FindOwner": _INSIGHT,
     "/ringward.v1.Inspect/ValidateSchema": _READ,

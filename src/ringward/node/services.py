@@ -30,6 +30,7 @@ from ringward.corrections.erasure import ErasureService
 from ringward.corrections.undo import UndoService
 from ringward.explain.explainer import Explainer
 from ringward.explain.impact.comparer import SchemaComparer
+from ringward.explain.impact.previewer import PreviewService
 from ringward.explain.replay.replayer import Replayer
 from ringward.history.moments import Moments
 from ringward.insight.past import PastService, PresentServices
@@ -95,7 +96,8 @@ def services_of(  # noqa: PLR0913 - the composition root
             "Past": PastService(Moments(storage, invoker), invoker, present),
             "Undo": UndoService(storage, invoker, retention_s=settings.database.history_retention_s),
             "Cascade": CascadeService(storage, invoker),
-            "Restrictions": RestrictionsService(storage, invoker),
+            "Restrictions": RestrictionsService(storage, invoker, data),
+            "Preview": PreviewService(storage, invoker, data),
             "Playground": playground or PlaygroundService(is_enabled=False),
             "Tenancy": TenancyService(storage.tenants, invoker),
             "Watch": WatchService(tails, settings.watch, storage.mark, budget),

@@ -50,6 +50,9 @@ _LONG_RPCS = frozenset(
         "ringward.v1.Undo/Plan",
         "ringward.v1.Cascade/Plan",
         "ringward.v1.Restrictions/PlanDelete",
+        "ringward.v1.Restrictions/PlanApply",
+        "ringward.v1.Preview/PreviewApply",
+        "ringward.v1.Preview/PreviewDelete",
         "ringward.v1.Lease/Set",
     }
 )

@@ -152,6 +152,8 @@ async def test_questions_about_random_schemas(caller, case):
             await asyncio.gather(*map(caller.send, [*calls, *in_the_past(calls, tenant, token)]))
         changed = case.schema.replace(" or ", " and ", 2)
         await caller.succeed(CALLS["insightCompareSchema"].having(schema=changed)._replace(tenant=tenant))
+        links = [{"tuple_filter": {"relation": "parent"}}]
+        await caller.succeed(CALLS["previewPreviewDelete"].having(filters=links)._replace(tenant=tenant))
         await caller.send(CALLS["tenancyDelete"]._replace(tenant=tenant))
 
 

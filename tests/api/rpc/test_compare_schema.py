@@ -7,7 +7,7 @@ import asyncio
 import grpc
 import pytest
 
-from ringward.explain.impact.comparison import SchemaComparison
+from ringward.explain.impact.comparison import AccessComparison
 from ringward.proto.base.v1 import service_pb2
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
@@ -19,13 +19,13 @@ async def gate(client, monkeypatch):
     """Comparisons wait for this event."""
     await client.write_schema(SCHEMA)
     await client.write("doc:1#viewer@user:eve", "doc:1#banned@user:eve")
-    event, run = asyncio.Event(), SchemaComparison.run
+    event, run = asyncio.Event(), AccessComparison.run
 
     async def delayed(self):
         await event.wait()
         await run(self)
 
-    monkeypatch.setattr(SchemaComparison, "run", delayed)
+    monkeypatch.setattr(AccessComparison, "run", delayed)
     return event
 
 

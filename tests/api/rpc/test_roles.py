@@ -162,8 +162,8 @@ def test_every_rpc_but_the_lists_of_tenants_has_its_tenant_checked():
 def test_read_only_roles_cannot_write():
     looking = (Role.CHECK, Role.READ, Role.INSIGHT)
     odd = [rpc.name for rpc in OTHER_RPCS if rpc.writes == (REQUIREMENTS[rpc.name].role in looking)]
-    # It changes nothing, but a caller that may only delete needs its warnings too.
-    assert odd == ["/ringward.v1.Restrictions/PlanDelete"]
+    # They change nothing, but a caller that may only delete needs their warnings too.
+    assert odd == ["/ringward.v1.Restrictions/PlanDelete", "/ringward.v1.Restrictions/PlanApply"]
 
 
 @EVERY_WAY

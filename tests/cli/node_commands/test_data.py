@@ -98,7 +98,7 @@ def test_one_invalid_item_fails_the_whole_write(ringward: Run) -> None:
 @pytest.mark.extended
 def test_delete_removes_pattern_matches_and_dry_run_lists_them(ringward: Run) -> None:
     ringward("data", "write", *PLAN, *OTHERS)
-    assert ringward("data", "delete", "document:plan", "--dry-run").output.splitlines() == list(PLAN)
+    assert ringward("data", "delete", "document:plan", "--dry-run").stdout.splitlines() == list(PLAN)
     ringward("data", "delete", "document:plan")
     assert set(ringward("data", "read").output.splitlines()) == set(OTHERS)
 

@@ -42,3 +42,10 @@ def test_a_dry_run_says_that_it_lists_no_grants_and_a_wildcard_is_not_called_unm
     bank("import", "-", stdin=f"{everyone}[within]")
     assert "which are not listed" in bank("data", "delete", everyone, "--dry-run").stderr
     assert "nothing matches" not in bank("data", "delete", everyone).stderr
+
+
+@pytest.mark.parametrize("delete", [("data", "delete"), ("data", "apply", "--delete")])
+def test_a_dry_run_counts_the_loss_of_a_grant(bank, delete):
+    report = bank(*delete, KIM, "--dry-run", "--fail-on-loss", code=3).output
+    assert "1 user may lose it on 1 account, such as kim on account:ops" in report
+    assert "can allow more" not in report

@@ -25,7 +25,7 @@ class SlowNode(grpc.GenericRpcHandler):
         self.code = grpc.StatusCode.OK
 
     def service(self, details):
-        if details.method.endswith("/PlanDelete"):
+        if details.method.startswith("/ringward.v1.Restrictions/"):
             return grpc.unary_unary_rpc_method_handler(lambda *_: b"")
 
         def answer(_request, context):

@@ -172,6 +172,15 @@ def test_last_tenant_stops_all_writes(cli):
     assert written(cli, V1) == ["t1"]
 
 
+def test_allow_gain_accepts_one_permission_in_all_tenants(cli):
+    cli("data write doc:1#guest@user:ann --tenant b")
+    commenting = V1.replace("permission view", "permission comment = guest\n permission view")
+    options = "--tenants ? --fail-on-gain --allow-gain doc.comment"
+    assert "did you mean 'doc.comment'?" in cli(f"schema write - {options}s", commenting, 2).stderr
+    assert written(cli, commenting.replace("view = owner", "view = guest"), options, 3) == []
+    assert written(cli, commenting, options) == ["a", "b", "c"]
+
+
 def test_first_schema_that_may_grant_access_is_not_written_under_fail_on_gain(cli):
     text = V1.replace("= owner", "= owner or open(size)\n attribute size integer") + RULE
     options = "--tenants t1 --fail-on-gain"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED
 from ringward.explain.impact.affected import AffectedMembers
-from ringward.explain.impact.comparison import SchemaComparison
-from ringward.explain.impact.data import ComparedSchema, TenantSnapshot
+from ringward.explain.impact.comparison import AccessComparison
+from ringward.explain.impact.data import ComparedSide, TenantSnapshot
 from ringward.explain.impact.name_pairs import NamePairs
 from ringward.explain.replay.draft_rows import DraftRenames
 from ringward.model.renames.log import NO_RENAMES
@@ -29,8 +29,8 @@ async def compared(reader, before, after):
     """The results by names such as ``doc.view``."""
     data = TenantSnapshot(reader, "t1", Snapshot.at_commit(1))
     pairs = NamePairs(before.schema, DraftRenames(after.schema, NO_RENAMES), NO_RENAMES)
-    schemas = ComparedSchema(before, data, pairs.in_stored), ComparedSchema(after, data, pairs.in_draft)
-    comparison = SchemaComparison(*schemas, affected=AffectedMembers(before, after, pairs), examples=5)
+    schemas = ComparedSide(before, data, pairs.in_stored), ComparedSide(after, data, pairs.in_draft)
+    comparison = AccessComparison(*schemas, difference=AffectedMembers(before, after, pairs), examples=5)
     await comparison.run()
     return {f"{one.entity_type}.{one.permission}": one for one in comparison.results("it was cancelled")}
 

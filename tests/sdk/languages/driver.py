@@ -135,6 +135,14 @@ class Driver:
         values = {name: [*map(value_of, items)] for name, items in parts.items()}
         return plain_change(self.client.apply(**values, reason=reason, not_after=time_of(not_after)))
 
+    def preview(self, examples=5, **parts):
+        """parts: as for ``apply``."""
+        values = {name: [*map(value_of, items)] for name, items in parts.items()}
+        found = asdict(self.client.preview(**values, examples=examples))
+        for change in (each for impact in found["permissions"] for each in impact["changes"]):
+            change["as_of"] = change["as_of"] and int(change["as_of"].timestamp())
+        return found
+
     def plan_cascade(self, entities, belongs_to):
         """Keep the plan for ``apply_cascade``, also across ``connect``."""
         self.plan = self.client.plan_cascade(entities, belongs_to=belongs_to)

@@ -348,6 +348,52 @@ scenarios:
     - {apply: {delete: [*bob_owns], not_after: 1000}, fails: *late}
     - {delete: {selections: [*bob_owns], not_after: 4000000000}, gives: {deleted: 1}}
 
+  a preview:
+    - write: {facts: [*ann_owns, *bob_owns, &ann_blocked {<<: *ann_owns, relation: blocked}]}
+    - preview: &unblock {must_exist: [*ann_owns], delete: [{match: {<<: *plan, relation: blocked}}]}
+      gives:
+        may_widen: true
+        may_narrow: false
+        warning: ""
+        snap_token: $any
+        permissions:
+          - permission: document.view
+            may_widen: true
+            may_narrow: false
+            incomplete: ""
+            summary: ["widens: 1 user gains it on 1 document, such as ann on document:plan"]
+            changes:
+              - kind: gain
+                subject_type: user
+                everyone: false
+                subjects: 1
+                entities: 1
+                unstored_entities: false
+                examples: [{entity_id: plan, subject_id: ann}]
+                as_of: null
+      calls: 1
+    - {check: *ann, gives: false}
+    - {preview: {write: [*ann_owns]}, gives: {may_widen: false, may_narrow: false, permissions: []}}
+    - preview: {delete: [*ann_owns, *bob_owns], examples: 1}
+      gives:
+        may_widen: false
+        may_narrow: true
+        permissions:
+          - {permission: document.edit, changes: [{kind: loss, subjects: 2, examples: [{subject_id: ann}]}]}
+          - {permission: document.view, changes: [{kind: loss, subjects: 1}]}
+    - preview: {write: [{<<: *ann_blocked, ends_at: 4000000000}]}
+      gives: {permissions: [{changes: [{kind: gain, as_of: 4000000000}]}]}
+    - preview: {write: [*level]}
+      gives: {may_widen: true, permissions: [{permission: document.print, changes: [{kind: undecided, everyone: true}]}]}
+    - {preview: {must_not_exist: [*ann_owns]}, fails: PreconditionFailed, calls: 1}
+    - {preview: {write: [{<<: *ann_owns, relation: onwer}]}, fails: CallFailed, says: onwer}
+    - {preview: *unblock, faults: [unavailable], gives: {may_widen: true}, calls: 2}
+    - {preview: *unblock, faults: [empty], fails: CallFailed}
+    - connect: {token: a-key-for-reads-only}
+    - {preview: *unblock, gives: {may_widen: true}}
+    - connect: {token: a-key-for-checks-only}
+    - {preview: *unblock, fails: {code: PERMISSION_DENIED}}
+
   a cascade:
     - &customers
       write_schema:

@@ -43,6 +43,7 @@ type request struct {
 
 	BelongsTo        []string `json:"belongs_to"`
 	LiftRestrictions bool     `json:"lift_restrictions"`
+	Examples         uint32   `json:"examples"`
 	LiftBans         bool     `json:"lift_bans"`
 	ReviveGrants     bool     `json:"revive_grants"`
 }
@@ -207,10 +208,10 @@ func manage(ctx context.Context, c *ringward.Client, r request) (any, error) {
 	case "delete":
 		return plainResult(remove(ctx, mapped(r.Selections, item.selection)...))
 	case "apply":
-		return plainResult(apply(ctx, ringward.Change{
-			MustExist: mapped(r.MustExist, item.selection), MustNotExist: mapped(r.MustNotExist, item.selection),
-			Delete: mapped(r.Delete, item.selection), Write: mapped(r.Write, item.fact), Reason: r.Reason,
-		}))
+		return plainResult(apply(ctx, r.change()))
+	case "preview":
+		preview, err := c.Preview(ctx, r.change(), ringward.PreviewOptions{Examples: r.Examples})
+		return plainPreview(preview), err
 	case "write_schema":
 		var effects []ringward.SchemaEffect
 		if r.LiftBans {

@@ -187,6 +187,39 @@ func plainEffects(e ringward.CascadeEffects) object {
 	}
 }
 
+func (r request) change() ringward.Change {
+	return ringward.Change{
+		MustExist: mapped(r.MustExist, item.selection), MustNotExist: mapped(r.MustNotExist, item.selection),
+		Delete: mapped(r.Delete, item.selection), Write: mapped(r.Write, item.fact), Reason: r.Reason,
+	}
+}
+
+func plainPreview(p ringward.Preview) object {
+	return object{
+		"may_widen": p.MayWiden, "may_narrow": p.MayNarrow, "warning": p.Warning, "snap_token": p.SnapToken,
+		"permissions": mapped(p.Permissions, func(i ringward.PermissionImpact) object {
+			return object{
+				"permission": i.Permission, "may_widen": i.MayWiden, "may_narrow": i.MayNarrow,
+				"incomplete": i.Incomplete, "summary": i.Summary, "changes": mapped(i.Changes, plainAccessChange),
+			}
+		}),
+	}
+}
+
+func plainAccessChange(c ringward.AccessChange) object {
+	plain := object{
+		"kind": c.Kind, "subject_type": c.SubjectType, "everyone": c.Everyone, "subjects": c.Subjects,
+		"entities": c.Entities, "unstored_entities": c.UnstoredEntities, "as_of": nil,
+		"examples": mapped(c.Examples, func(e ringward.ChangedCheck) object {
+			return object{"entity_id": e.EntityID, "subject_id": e.SubjectID}
+		}),
+	}
+	if c.AsOf != nil {
+		plain["as_of"] = c.AsOf.Unix()
+	}
+	return plain
+}
+
 var errorKinds = map[string]error{
 	"Denied":             ringward.ErrDenied,
 	"TooMany":            ringward.ErrTooMany,

@@ -73,6 +73,64 @@ func (CheckResult) EnumDescriptor() ([]byte, []int) {
 	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{0}
 }
 
+type AccessChangeKind int32
+
+const (
+	AccessChangeKind_ACCESS_CHANGE_KIND_UNSPECIFIED   AccessChangeKind = 0
+	AccessChangeKind_ACCESS_CHANGE_KIND_GAIN          AccessChangeKind = 1
+	AccessChangeKind_ACCESS_CHANGE_KIND_LOSS          AccessChangeKind = 2
+	AccessChangeKind_ACCESS_CHANGE_KIND_POSSIBLE_GAIN AccessChangeKind = 3
+	AccessChangeKind_ACCESS_CHANGE_KIND_POSSIBLE_LOSS AccessChangeKind = 4
+	AccessChangeKind_ACCESS_CHANGE_KIND_UNDECIDED     AccessChangeKind = 5
+)
+
+// Enum value maps for AccessChangeKind.
+var (
+	AccessChangeKind_name = map[int32]string{
+		0: "ACCESS_CHANGE_KIND_UNSPECIFIED",
+		1: "ACCESS_CHANGE_KIND_GAIN",
+		2: "ACCESS_CHANGE_KIND_LOSS",
+		3: "ACCESS_CHANGE_KIND_POSSIBLE_GAIN",
+		4: "ACCESS_CHANGE_KIND_POSSIBLE_LOSS",
+		5: "ACCESS_CHANGE_KIND_UNDECIDED",
+	}
+	AccessChangeKind_value = map[string]int32{
+		"ACCESS_CHANGE_KIND_UNSPECIFIED":   0,
+		"ACCESS_CHANGE_KIND_GAIN":          1,
+		"ACCESS_CHANGE_KIND_LOSS":          2,
+		"ACCESS_CHANGE_KIND_POSSIBLE_GAIN": 3,
+		"ACCESS_CHANGE_KIND_POSSIBLE_LOSS": 4,
+		"ACCESS_CHANGE_KIND_UNDECIDED":     5,
+	}
+)
+
+func (x AccessChangeKind) Enum() *AccessChangeKind {
+	p := new(AccessChangeKind)
+	*p = x
+	return p
+}
+
+func (x AccessChangeKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AccessChangeKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringward_goclient_wire_proto_enumTypes[1].Descriptor()
+}
+
+func (AccessChangeKind) Type() protoreflect.EnumType {
+	return &file_ringward_goclient_wire_proto_enumTypes[1]
+}
+
+func (x AccessChangeKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AccessChangeKind.Descriptor instead.
+func (AccessChangeKind) EnumDescriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{1}
+}
+
 type ExpandTreeNode_Operation int32
 
 const (
@@ -109,11 +167,11 @@ func (x ExpandTreeNode_Operation) String() string {
 }
 
 func (ExpandTreeNode_Operation) Descriptor() protoreflect.EnumDescriptor {
-	return file_ringward_goclient_wire_proto_enumTypes[1].Descriptor()
+	return file_ringward_goclient_wire_proto_enumTypes[2].Descriptor()
 }
 
 func (ExpandTreeNode_Operation) Type() protoreflect.EnumType {
-	return &file_ringward_goclient_wire_proto_enumTypes[1]
+	return &file_ringward_goclient_wire_proto_enumTypes[2]
 }
 
 func (x ExpandTreeNode_Operation) Number() protoreflect.EnumNumber {
@@ -167,11 +225,11 @@ func (x Condition_Operator) String() string {
 }
 
 func (Condition_Operator) Descriptor() protoreflect.EnumDescriptor {
-	return file_ringward_goclient_wire_proto_enumTypes[2].Descriptor()
+	return file_ringward_goclient_wire_proto_enumTypes[3].Descriptor()
 }
 
 func (Condition_Operator) Type() protoreflect.EnumType {
-	return &file_ringward_goclient_wire_proto_enumTypes[2]
+	return &file_ringward_goclient_wire_proto_enumTypes[3]
 }
 
 func (x Condition_Operator) Number() protoreflect.EnumNumber {
@@ -180,7 +238,7 @@ func (x Condition_Operator) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Condition_Operator.Descriptor instead.
 func (Condition_Operator) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66, 0}
 }
 
 type FeedChange_Operation int32
@@ -219,11 +277,11 @@ func (x FeedChange_Operation) String() string {
 }
 
 func (FeedChange_Operation) Descriptor() protoreflect.EnumDescriptor {
-	return file_ringward_goclient_wire_proto_enumTypes[3].Descriptor()
+	return file_ringward_goclient_wire_proto_enumTypes[4].Descriptor()
 }
 
 func (FeedChange_Operation) Type() protoreflect.EnumType {
-	return &file_ringward_goclient_wire_proto_enumTypes[3]
+	return &file_ringward_goclient_wire_proto_enumTypes[4]
 }
 
 func (x FeedChange_Operation) Number() protoreflect.EnumNumber {
@@ -232,7 +290,7 @@ func (x FeedChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use FeedChange_Operation.Descriptor instead.
 func (FeedChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74, 0}
 }
 
 type Grant_Effect int32
@@ -271,11 +329,11 @@ func (x Grant_Effect) String() string {
 }
 
 func (Grant_Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_ringward_goclient_wire_proto_enumTypes[4].Descriptor()
+	return file_ringward_goclient_wire_proto_enumTypes[5].Descriptor()
 }
 
 func (Grant_Effect) Type() protoreflect.EnumType {
-	return &file_ringward_goclient_wire_proto_enumTypes[4]
+	return &file_ringward_goclient_wire_proto_enumTypes[5]
 }
 
 func (x Grant_Effect) Number() protoreflect.EnumNumber {
@@ -284,7 +342,7 @@ func (x Grant_Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Grant_Effect.Descriptor instead.
 func (Grant_Effect) EnumDescriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79, 0}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81, 0}
 }
 
 type Attribute struct {
@@ -3415,6 +3473,106 @@ func (x *Values) GetValues() map[string]*anypb.Any {
 	return nil
 }
 
+type AccessChange struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Kind             AccessChangeKind       `protobuf:"varint,1,opt,name=kind,proto3,enum=ringward.goclient.AccessChangeKind" json:"kind,omitempty"`
+	SubjectType      string                 `protobuf:"bytes,2,opt,name=subject_type,proto3" json:"subject_type,omitempty"`
+	Everyone         bool                   `protobuf:"varint,3,opt,name=everyone,proto3" json:"everyone,omitempty"`
+	Subjects         uint32                 `protobuf:"varint,4,opt,name=subjects,proto3" json:"subjects,omitempty"`
+	Entities         uint32                 `protobuf:"varint,5,opt,name=entities,proto3" json:"entities,omitempty"`
+	UnstoredEntities bool                   `protobuf:"varint,6,opt,name=unstored_entities,proto3" json:"unstored_entities,omitempty"`
+	Examples         []*ChangedCheck        `protobuf:"bytes,7,rep,name=examples,proto3" json:"examples,omitempty"`
+	AsOf             *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=as_of,proto3" json:"as_of,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *AccessChange) Reset() {
+	*x = AccessChange{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessChange) ProtoMessage() {}
+
+func (x *AccessChange) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
+func (*AccessChange) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *AccessChange) GetKind() AccessChangeKind {
+	if x != nil {
+		return x.Kind
+	}
+	return AccessChangeKind_ACCESS_CHANGE_KIND_UNSPECIFIED
+}
+
+func (x *AccessChange) GetSubjectType() string {
+	if x != nil {
+		return x.SubjectType
+	}
+	return ""
+}
+
+func (x *AccessChange) GetEveryone() bool {
+	if x != nil {
+		return x.Everyone
+	}
+	return false
+}
+
+func (x *AccessChange) GetSubjects() uint32 {
+	if x != nil {
+		return x.Subjects
+	}
+	return 0
+}
+
+func (x *AccessChange) GetEntities() uint32 {
+	if x != nil {
+		return x.Entities
+	}
+	return 0
+}
+
+func (x *AccessChange) GetUnstoredEntities() bool {
+	if x != nil {
+		return x.UnstoredEntities
+	}
+	return false
+}
+
+func (x *AccessChange) GetExamples() []*ChangedCheck {
+	if x != nil {
+		return x.Examples
+	}
+	return nil
+}
+
+func (x *AccessChange) GetAsOf() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AsOf
+	}
+	return nil
+}
+
 type AddRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
@@ -3427,7 +3585,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3597,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[55]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3610,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{55}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AddRequest) GetTenantId() string {
@@ -3498,7 +3656,7 @@ type ApplyRequest struct {
 
 func (x *ApplyRequest) Reset() {
 	*x = ApplyRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3510,7 +3668,7 @@ func (x *ApplyRequest) String() string {
 func (*ApplyRequest) ProtoMessage() {}
 
 func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[56]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3523,7 +3681,7 @@ func (x *ApplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{56}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ApplyRequest) GetTenantId() string {
@@ -3585,7 +3743,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3597,7 +3755,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[57]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3610,7 +3768,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{57}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ApplyResponse) GetSnapToken() string {
@@ -3640,7 +3798,7 @@ type BackupListSchemasRequest struct {
 
 func (x *BackupListSchemasRequest) Reset() {
 	*x = BackupListSchemasRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3652,7 +3810,7 @@ func (x *BackupListSchemasRequest) String() string {
 func (*BackupListSchemasRequest) ProtoMessage() {}
 
 func (x *BackupListSchemasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[58]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3665,7 +3823,7 @@ func (x *BackupListSchemasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupListSchemasRequest.ProtoReflect.Descriptor instead.
 func (*BackupListSchemasRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{58}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *BackupListSchemasRequest) GetTenantId() string {
@@ -3713,7 +3871,7 @@ type BackupListSchemasResponse struct {
 
 func (x *BackupListSchemasResponse) Reset() {
 	*x = BackupListSchemasResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3883,7 @@ func (x *BackupListSchemasResponse) String() string {
 func (*BackupListSchemasResponse) ProtoMessage() {}
 
 func (x *BackupListSchemasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[59]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3896,7 @@ func (x *BackupListSchemasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupListSchemasResponse.ProtoReflect.Descriptor instead.
 func (*BackupListSchemasResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{59}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *BackupListSchemasResponse) GetVersions() []*SchemaVersion {
@@ -3768,7 +3926,7 @@ type CascadeCount struct {
 
 func (x *CascadeCount) Reset() {
 	*x = CascadeCount{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3780,7 +3938,7 @@ func (x *CascadeCount) String() string {
 func (*CascadeCount) ProtoMessage() {}
 
 func (x *CascadeCount) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[60]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3793,7 +3951,7 @@ func (x *CascadeCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeCount.ProtoReflect.Descriptor instead.
 func (*CascadeCount) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{60}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CascadeCount) GetEntityType() string {
@@ -3844,7 +4002,7 @@ type CascadeRequest struct {
 
 func (x *CascadeRequest) Reset() {
 	*x = CascadeRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3856,7 +4014,7 @@ func (x *CascadeRequest) String() string {
 func (*CascadeRequest) ProtoMessage() {}
 
 func (x *CascadeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[61]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3869,7 +4027,7 @@ func (x *CascadeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeRequest.ProtoReflect.Descriptor instead.
 func (*CascadeRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{61}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CascadeRequest) GetTenantId() string {
@@ -3918,7 +4076,7 @@ type CascadeResponse struct {
 
 func (x *CascadeResponse) Reset() {
 	*x = CascadeResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3930,7 +4088,7 @@ func (x *CascadeResponse) String() string {
 func (*CascadeResponse) ProtoMessage() {}
 
 func (x *CascadeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[62]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3943,7 +4101,7 @@ func (x *CascadeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeResponse.ProtoReflect.Descriptor instead.
 func (*CascadeResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{62}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CascadeResponse) GetShared() []*SharedEntity {
@@ -3981,7 +4139,7 @@ type CascadeSummary struct {
 
 func (x *CascadeSummary) Reset() {
 	*x = CascadeSummary{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4151,7 @@ func (x *CascadeSummary) String() string {
 func (*CascadeSummary) ProtoMessage() {}
 
 func (x *CascadeSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[63]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4164,7 @@ func (x *CascadeSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CascadeSummary.ProtoReflect.Descriptor instead.
 func (*CascadeSummary) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{63}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CascadeSummary) GetTypes() []*CascadeCount {
@@ -4051,6 +4209,58 @@ func (x *CascadeSummary) GetRequestId() string {
 	return ""
 }
 
+type ChangedCheck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	EntityId      string                 `protobuf:"bytes,1,opt,name=entity_id,proto3" json:"entity_id,omitempty"`
+	SubjectId     string                 `protobuf:"bytes,2,opt,name=subject_id,proto3" json:"subject_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangedCheck) Reset() {
+	*x = ChangedCheck{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedCheck) ProtoMessage() {}
+
+func (x *ChangedCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedCheck.ProtoReflect.Descriptor instead.
+func (*ChangedCheck) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *ChangedCheck) GetEntityId() string {
+	if x != nil {
+		return x.EntityId
+	}
+	return ""
+}
+
+func (x *ChangedCheck) GetSubjectId() string {
+	if x != nil {
+		return x.SubjectId
+	}
+	return ""
+}
+
 type Condition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Operator      Condition_Operator     `protobuf:"varint,1,opt,name=operator,proto3,enum=ringward.goclient.Condition_Operator" json:"operator,omitempty"`
@@ -4063,7 +4273,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4075,7 +4285,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[64]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4088,7 +4298,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{64}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Condition) GetOperator() Condition_Operator {
@@ -4132,7 +4342,7 @@ type CountRelationshipsRequest struct {
 
 func (x *CountRelationshipsRequest) Reset() {
 	*x = CountRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4144,7 +4354,7 @@ func (x *CountRelationshipsRequest) String() string {
 func (*CountRelationshipsRequest) ProtoMessage() {}
 
 func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[65]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4157,7 +4367,7 @@ func (x *CountRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*CountRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{65}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CountRelationshipsRequest) GetTenantId() string {
@@ -4205,7 +4415,7 @@ type CountRelationshipsResponse struct {
 
 func (x *CountRelationshipsResponse) Reset() {
 	*x = CountRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4217,7 +4427,7 @@ func (x *CountRelationshipsResponse) String() string {
 func (*CountRelationshipsResponse) ProtoMessage() {}
 
 func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[66]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4230,7 +4440,7 @@ func (x *CountRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*CountRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{66}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CountRelationshipsResponse) GetCount() uint64 {
@@ -4261,7 +4471,7 @@ type DataFilter struct {
 
 func (x *DataFilter) Reset() {
 	*x = DataFilter{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4273,7 +4483,7 @@ func (x *DataFilter) String() string {
 func (*DataFilter) ProtoMessage() {}
 
 func (x *DataFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[67]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4286,7 +4496,7 @@ func (x *DataFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataFilter.ProtoReflect.Descriptor instead.
 func (*DataFilter) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{67}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DataFilter) GetKind() isDataFilter_Kind {
@@ -4354,7 +4564,7 @@ type DecideResponse struct {
 
 func (x *DecideResponse) Reset() {
 	*x = DecideResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4366,7 +4576,7 @@ func (x *DecideResponse) String() string {
 func (*DecideResponse) ProtoMessage() {}
 
 func (x *DecideResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[68]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4379,7 +4589,7 @@ func (x *DecideResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecideResponse.ProtoReflect.Descriptor instead.
 func (*DecideResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{68}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DecideResponse) GetResults() []*ItemResult {
@@ -4402,7 +4612,7 @@ type Evidence struct {
 
 func (x *Evidence) Reset() {
 	*x = Evidence{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4414,7 +4624,7 @@ func (x *Evidence) String() string {
 func (*Evidence) ProtoMessage() {}
 
 func (x *Evidence) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[69]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4427,7 +4637,7 @@ func (x *Evidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Evidence.ProtoReflect.Descriptor instead.
 func (*Evidence) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{69}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Evidence) GetFact() isEvidence_Fact {
@@ -4485,7 +4695,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4497,7 +4707,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[70]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4510,7 +4720,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{70}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ExplainRequest) GetTenantId() string {
@@ -4567,7 +4777,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4579,7 +4789,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[71]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4592,7 +4802,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{71}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ExplainResponse) GetCan() CheckResult {
@@ -4639,7 +4849,7 @@ type FeedChange struct {
 
 func (x *FeedChange) Reset() {
 	*x = FeedChange{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4651,7 +4861,7 @@ func (x *FeedChange) String() string {
 func (*FeedChange) ProtoMessage() {}
 
 func (x *FeedChange) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[72]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4664,7 +4874,7 @@ func (x *FeedChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedChange.ProtoReflect.Descriptor instead.
 func (*FeedChange) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{72}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FeedChange) GetOperation() FeedChange_Operation {
@@ -4740,7 +4950,7 @@ type FeedCommit struct {
 
 func (x *FeedCommit) Reset() {
 	*x = FeedCommit{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4752,7 +4962,7 @@ func (x *FeedCommit) String() string {
 func (*FeedCommit) ProtoMessage() {}
 
 func (x *FeedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[73]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4765,7 +4975,7 @@ func (x *FeedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedCommit.ProtoReflect.Descriptor instead.
 func (*FeedCommit) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{73}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *FeedCommit) GetSnapToken() string {
@@ -4803,7 +5013,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4815,7 +5025,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[74]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4828,7 +5038,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{74}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *FeedRequest) GetTenantId() string {
@@ -4884,7 +5094,7 @@ type FeedResponse struct {
 
 func (x *FeedResponse) Reset() {
 	*x = FeedResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4896,7 +5106,7 @@ func (x *FeedResponse) String() string {
 func (*FeedResponse) ProtoMessage() {}
 
 func (x *FeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[75]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4909,7 +5119,7 @@ func (x *FeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedResponse.ProtoReflect.Descriptor instead.
 func (*FeedResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{75}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *FeedResponse) GetChanges() *FeedCommit {
@@ -4942,7 +5152,7 @@ type FeedStart struct {
 
 func (x *FeedStart) Reset() {
 	*x = FeedStart{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4954,7 +5164,7 @@ func (x *FeedStart) String() string {
 func (*FeedStart) ProtoMessage() {}
 
 func (x *FeedStart) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[76]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4967,7 +5177,7 @@ func (x *FeedStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedStart.ProtoReflect.Descriptor instead.
 func (*FeedStart) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{76}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FeedStart) GetWarnings() []string {
@@ -4992,7 +5202,7 @@ type FilterRequest struct {
 
 func (x *FilterRequest) Reset() {
 	*x = FilterRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5214,7 @@ func (x *FilterRequest) String() string {
 func (*FilterRequest) ProtoMessage() {}
 
 func (x *FilterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[77]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5227,7 @@ func (x *FilterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterRequest.ProtoReflect.Descriptor instead.
 func (*FilterRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{77}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *FilterRequest) GetTenantId() string {
@@ -5080,7 +5290,7 @@ type FilterResponse struct {
 
 func (x *FilterResponse) Reset() {
 	*x = FilterResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5092,7 +5302,7 @@ func (x *FilterResponse) String() string {
 func (*FilterResponse) ProtoMessage() {}
 
 func (x *FilterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[78]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5105,7 +5315,7 @@ func (x *FilterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilterResponse.ProtoReflect.Descriptor instead.
 func (*FilterResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{78}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *FilterResponse) GetCondition() *Condition {
@@ -5149,7 +5359,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5161,7 +5371,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[79]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5174,7 +5384,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{79}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Grant) GetEntity() *Entity {
@@ -5272,7 +5482,7 @@ type ItemError struct {
 
 func (x *ItemError) Reset() {
 	*x = ItemError{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5284,7 +5494,7 @@ func (x *ItemError) String() string {
 func (*ItemError) ProtoMessage() {}
 
 func (x *ItemError) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[80]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5297,7 +5507,7 @@ func (x *ItemError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemError.ProtoReflect.Descriptor instead.
 func (*ItemError) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{80}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ItemError) GetCode() int32 {
@@ -5331,7 +5541,7 @@ type ItemResult struct {
 
 func (x *ItemResult) Reset() {
 	*x = ItemResult{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5343,7 +5553,7 @@ func (x *ItemResult) String() string {
 func (*ItemResult) ProtoMessage() {}
 
 func (x *ItemResult) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[81]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5356,7 +5566,7 @@ func (x *ItemResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ItemResult.ProtoReflect.Descriptor instead.
 func (*ItemResult) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{81}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ItemResult) GetCan() CheckResult {
@@ -5389,7 +5599,7 @@ type ListGrantsRequest struct {
 
 func (x *ListGrantsRequest) Reset() {
 	*x = ListGrantsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5401,7 +5611,7 @@ func (x *ListGrantsRequest) String() string {
 func (*ListGrantsRequest) ProtoMessage() {}
 
 func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[82]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5414,7 +5624,7 @@ func (x *ListGrantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsRequest.ProtoReflect.Descriptor instead.
 func (*ListGrantsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{82}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ListGrantsRequest) GetTenantId() string {
@@ -5486,7 +5696,7 @@ type ListGrantsResponse struct {
 
 func (x *ListGrantsResponse) Reset() {
 	*x = ListGrantsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5498,7 +5708,7 @@ func (x *ListGrantsResponse) String() string {
 func (*ListGrantsResponse) ProtoMessage() {}
 
 func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[83]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5511,7 +5721,7 @@ func (x *ListGrantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGrantsResponse.ProtoReflect.Descriptor instead.
 func (*ListGrantsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{83}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ListGrantsResponse) GetGrants() []*Grant {
@@ -5562,7 +5772,7 @@ type LookupSubjectsResponse struct {
 
 func (x *LookupSubjectsResponse) Reset() {
 	*x = LookupSubjectsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5574,7 +5784,7 @@ func (x *LookupSubjectsResponse) String() string {
 func (*LookupSubjectsResponse) ProtoMessage() {}
 
 func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[84]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5587,7 +5797,7 @@ func (x *LookupSubjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupSubjectsResponse.ProtoReflect.Descriptor instead.
 func (*LookupSubjectsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{84}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *LookupSubjectsResponse) GetEveryone() bool {
@@ -5636,7 +5846,7 @@ type LostRestriction struct {
 
 func (x *LostRestriction) Reset() {
 	*x = LostRestriction{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5648,7 +5858,7 @@ func (x *LostRestriction) String() string {
 func (*LostRestriction) ProtoMessage() {}
 
 func (x *LostRestriction) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[85]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5661,7 +5871,7 @@ func (x *LostRestriction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRestriction.ProtoReflect.Descriptor instead.
 func (*LostRestriction) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{85}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LostRestriction) GetRow() string {
@@ -5685,6 +5895,106 @@ func (x *LostRestriction) GetOperand() string {
 	return ""
 }
 
+type PermissionImpact struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	EntityType    string                 `protobuf:"bytes,1,opt,name=entity_type,proto3" json:"entity_type,omitempty"`
+	Permission    string                 `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	Affected      bool                   `protobuf:"varint,3,opt,name=affected,proto3" json:"affected,omitempty"`
+	Incomplete    string                 `protobuf:"bytes,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Changes       []*AccessChange        `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`
+	MayWiden      bool                   `protobuf:"varint,6,opt,name=may_widen,proto3" json:"may_widen,omitempty"`
+	MayNarrow     bool                   `protobuf:"varint,7,opt,name=may_narrow,proto3" json:"may_narrow,omitempty"`
+	Summary       []string               `protobuf:"bytes,8,rep,name=summary,proto3" json:"summary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionImpact) Reset() {
+	*x = PermissionImpact{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionImpact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionImpact) ProtoMessage() {}
+
+func (x *PermissionImpact) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionImpact.ProtoReflect.Descriptor instead.
+func (*PermissionImpact) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *PermissionImpact) GetEntityType() string {
+	if x != nil {
+		return x.EntityType
+	}
+	return ""
+}
+
+func (x *PermissionImpact) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *PermissionImpact) GetAffected() bool {
+	if x != nil {
+		return x.Affected
+	}
+	return false
+}
+
+func (x *PermissionImpact) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
+}
+
+func (x *PermissionImpact) GetChanges() []*AccessChange {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *PermissionImpact) GetMayWiden() bool {
+	if x != nil {
+		return x.MayWiden
+	}
+	return false
+}
+
+func (x *PermissionImpact) GetMayNarrow() bool {
+	if x != nil {
+		return x.MayNarrow
+	}
+	return false
+}
+
+func (x *PermissionImpact) GetSummary() []string {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
 type Precondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -5698,7 +6008,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5710,7 +6020,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[86]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5723,7 +6033,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{86}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Precondition) GetKind() isPrecondition_Kind {
@@ -5767,6 +6077,182 @@ func (*Precondition_MustExist) isPrecondition_Kind() {}
 
 func (*Precondition_MustNotExist) isPrecondition_Kind() {}
 
+type PreviewApplyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TenantId      string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
+	SchemaVersion string                 `protobuf:"bytes,2,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
+	Preconditions []*Precondition        `protobuf:"bytes,3,rep,name=preconditions,proto3" json:"preconditions,omitempty"`
+	Deletes       []*DataFilter          `protobuf:"bytes,4,rep,name=deletes,proto3" json:"deletes,omitempty"`
+	Relationships []*RelationshipWrite   `protobuf:"bytes,5,rep,name=relationships,proto3" json:"relationships,omitempty"`
+	Attributes    []*Attribute           `protobuf:"bytes,6,rep,name=attributes,proto3" json:"attributes,omitempty"`
+	NotAfter      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=not_after,proto3" json:"not_after,omitempty"`
+	TimeLimitMs   uint32                 `protobuf:"varint,14,opt,name=time_limit_ms,proto3" json:"time_limit_ms,omitempty"`
+	Examples      uint32                 `protobuf:"varint,15,opt,name=examples,proto3" json:"examples,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewApplyRequest) Reset() {
+	*x = PreviewApplyRequest{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewApplyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewApplyRequest) ProtoMessage() {}
+
+func (x *PreviewApplyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewApplyRequest.ProtoReflect.Descriptor instead.
+func (*PreviewApplyRequest) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *PreviewApplyRequest) GetTenantId() string {
+	if x != nil {
+		return x.TenantId
+	}
+	return ""
+}
+
+func (x *PreviewApplyRequest) GetSchemaVersion() string {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return ""
+}
+
+func (x *PreviewApplyRequest) GetPreconditions() []*Precondition {
+	if x != nil {
+		return x.Preconditions
+	}
+	return nil
+}
+
+func (x *PreviewApplyRequest) GetDeletes() []*DataFilter {
+	if x != nil {
+		return x.Deletes
+	}
+	return nil
+}
+
+func (x *PreviewApplyRequest) GetRelationships() []*RelationshipWrite {
+	if x != nil {
+		return x.Relationships
+	}
+	return nil
+}
+
+func (x *PreviewApplyRequest) GetAttributes() []*Attribute {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+func (x *PreviewApplyRequest) GetNotAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NotAfter
+	}
+	return nil
+}
+
+func (x *PreviewApplyRequest) GetTimeLimitMs() uint32 {
+	if x != nil {
+		return x.TimeLimitMs
+	}
+	return 0
+}
+
+func (x *PreviewApplyRequest) GetExamples() uint32 {
+	if x != nil {
+		return x.Examples
+	}
+	return 0
+}
+
+type PreviewResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	SnapToken     string                 `protobuf:"bytes,1,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	SchemaVersion string                 `protobuf:"bytes,2,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
+	Results       []*PermissionImpact    `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
+	Warning       string                 `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewResponse) Reset() {
+	*x = PreviewResponse{}
+	mi := &file_ringward_goclient_wire_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewResponse) ProtoMessage() {}
+
+func (x *PreviewResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringward_goclient_wire_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewResponse.ProtoReflect.Descriptor instead.
+func (*PreviewResponse) Descriptor() ([]byte, []int) {
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *PreviewResponse) GetSnapToken() string {
+	if x != nil {
+		return x.SnapToken
+	}
+	return ""
+}
+
+func (x *PreviewResponse) GetSchemaVersion() string {
+	if x != nil {
+		return x.SchemaVersion
+	}
+	return ""
+}
+
+func (x *PreviewResponse) GetResults() []*PermissionImpact {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *PreviewResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
 type ReadRelationshipsRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	TenantId        string                 `protobuf:"bytes,1,opt,name=tenant_id,proto3" json:"tenant_id,omitempty"`
@@ -5782,7 +6268,7 @@ type ReadRelationshipsRequest struct {
 
 func (x *ReadRelationshipsRequest) Reset() {
 	*x = ReadRelationshipsRequest{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5794,7 +6280,7 @@ func (x *ReadRelationshipsRequest) String() string {
 func (*ReadRelationshipsRequest) ProtoMessage() {}
 
 func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[87]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +6293,7 @@ func (x *ReadRelationshipsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsRequest.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsRequest) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{87}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ReadRelationshipsRequest) GetTenantId() string {
@@ -5871,7 +6357,7 @@ type ReadRelationshipsResponse struct {
 
 func (x *ReadRelationshipsResponse) Reset() {
 	*x = ReadRelationshipsResponse{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +6369,7 @@ func (x *ReadRelationshipsResponse) String() string {
 func (*ReadRelationshipsResponse) ProtoMessage() {}
 
 func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[88]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +6382,7 @@ func (x *ReadRelationshipsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRelationshipsResponse.ProtoReflect.Descriptor instead.
 func (*ReadRelationshipsResponse) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{88}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReadRelationshipsResponse) GetRelationships() []*Relationship {
@@ -5939,7 +6425,7 @@ type Relationship struct {
 
 func (x *Relationship) Reset() {
 	*x = Relationship{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5951,7 +6437,7 @@ func (x *Relationship) String() string {
 func (*Relationship) ProtoMessage() {}
 
 func (x *Relationship) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[89]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5964,7 +6450,7 @@ func (x *Relationship) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Relationship.ProtoReflect.Descriptor instead.
 func (*Relationship) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{89}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Relationship) GetTuple() *Tuple {
@@ -6006,7 +6492,7 @@ type RelationshipWrite struct {
 
 func (x *RelationshipWrite) Reset() {
 	*x = RelationshipWrite{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6018,7 +6504,7 @@ func (x *RelationshipWrite) String() string {
 func (*RelationshipWrite) ProtoMessage() {}
 
 func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[90]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6031,7 +6517,7 @@ func (x *RelationshipWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RelationshipWrite.ProtoReflect.Descriptor instead.
 func (*RelationshipWrite) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{90}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RelationshipWrite) GetTuple() *Tuple {
@@ -6066,7 +6552,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[91]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6564,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[91]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6577,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{91}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SchemaVersion) GetVersion() string {
@@ -6125,7 +6611,7 @@ type SharedEntity struct {
 
 func (x *SharedEntity) Reset() {
 	*x = SharedEntity{}
-	mi := &file_ringward_goclient_wire_proto_msgTypes[92]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6137,7 +6623,7 @@ func (x *SharedEntity) String() string {
 func (*SharedEntity) ProtoMessage() {}
 
 func (x *SharedEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_ringward_goclient_wire_proto_msgTypes[92]
+	mi := &file_ringward_goclient_wire_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6150,7 +6636,7 @@ func (x *SharedEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedEntity.ProtoReflect.Descriptor instead.
 func (*SharedEntity) Descriptor() ([]byte, []int) {
-	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{92}
+	return file_ringward_goclient_wire_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SharedEntity) GetEntity() string {
@@ -6408,7 +6894,16 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x06values\x18\x01 \x03(\v2%.ringward.goclient.Values.ValuesEntry\x1aC\n" +
 	"\vValuesEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12#\n" +
-	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.Any:\x028\x01\"\xc1\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x14.google.protobuf.Any:\x028\x01\"\xae\x02\n" +
+	"\fAccessChange\x121\n" +
+	"\x04kind\x18\x01 \x01(\x0e2#.ringward.goclient.AccessChangeKind\x12\"\n" +
+	"\fsubject_type\x18\x02 \x01(\tR\fsubject_type\x12\x10\n" +
+	"\beveryone\x18\x03 \x01(\b\x12\x10\n" +
+	"\bsubjects\x18\x04 \x01(\r\x12\x10\n" +
+	"\bentities\x18\x05 \x01(\r\x12,\n" +
+	"\x11unstored_entities\x18\x06 \x01(\bR\x11unstored_entities\x121\n" +
+	"\bexamples\x18\a \x03(\v2\x1f.ringward.goclient.ChangedCheck\x120\n" +
+	"\x05as_of\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x05as_of\"\xc1\x01\n" +
 	"\n" +
 	"AddRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12&\n" +
@@ -6471,7 +6966,12 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"snap_token\x12\x1e\n" +
 	"\n" +
 	"request_id\x18\x06 \x01(\tR\n" +
-	"request_id\"\x98\x02\n" +
+	"request_id\"L\n" +
+	"\fChangedCheck\x12\x1c\n" +
+	"\tentity_id\x18\x01 \x01(\tR\tentity_id\x12\x1e\n" +
+	"\n" +
+	"subject_id\x18\x02 \x01(\tR\n" +
+	"subject_id\"\x98\x02\n" +
 	"\tCondition\x127\n" +
 	"\boperator\x18\x01 \x01(\x0e2%.ringward.goclient.Condition.Operator\x12.\n" +
 	"\boperands\x18\x02 \x03(\v2\x1c.ringward.goclient.Condition\x12\x0e\n" +
@@ -6631,13 +7131,44 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x03row\x18\x01 \x01(\t\x12\x12\n" +
 	"\n" +
 	"permission\x18\x02 \x01(\t\x12\x0f\n" +
-	"\aoperand\x18\x03 \x01(\t\"\xa0\x01\n" +
+	"\aoperand\x18\x03 \x01(\t\"\xef\x01\n" +
+	"\x10PermissionImpact\x12 \n" +
+	"\ventity_type\x18\x01 \x01(\tR\ventity_type\x12\x12\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\t\x12\x10\n" +
+	"\baffected\x18\x03 \x01(\b\x12\x12\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\t\x120\n" +
+	"\achanges\x18\x05 \x03(\v2\x1f.ringward.goclient.AccessChange\x12\x1c\n" +
+	"\tmay_widen\x18\x06 \x01(\bR\tmay_widen\x12\x1e\n" +
+	"\n" +
+	"may_narrow\x18\a \x01(\bR\n" +
+	"may_narrow\x12\x0f\n" +
+	"\asummary\x18\b \x03(\t\"\xa0\x01\n" +
 	"\fPrecondition\x12?\n" +
 	"\n" +
 	"must_exist\x18\x01 \x01(\v2\x1d.ringward.goclient.DataFilterH\x00R\n" +
 	"must_exist\x12G\n" +
 	"\x0emust_not_exist\x18\x02 \x01(\v2\x1d.ringward.goclient.DataFilterH\x00R\x0emust_not_existB\x06\n" +
-	"\x04kind\"\x91\x02\n" +
+	"\x04kind\"\xa4\x03\n" +
+	"\x13PreviewApplyRequest\x12\x1c\n" +
+	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12&\n" +
+	"\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x126\n" +
+	"\rpreconditions\x18\x03 \x03(\v2\x1f.ringward.goclient.Precondition\x12.\n" +
+	"\adeletes\x18\x04 \x03(\v2\x1d.ringward.goclient.DataFilter\x12;\n" +
+	"\rrelationships\x18\x05 \x03(\v2$.ringward.goclient.RelationshipWrite\x120\n" +
+	"\n" +
+	"attributes\x18\x06 \x03(\v2\x1c.ringward.goclient.Attribute\x128\n" +
+	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tnot_after\x12$\n" +
+	"\rtime_limit_ms\x18\x0e \x01(\rR\rtime_limit_ms\x12\x10\n" +
+	"\bexamples\x18\x0f \x01(\r\"\xa0\x01\n" +
+	"\x0fPreviewResponse\x12\x1e\n" +
+	"\n" +
+	"snap_token\x18\x01 \x01(\tR\n" +
+	"snap_token\x12&\n" +
+	"\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x124\n" +
+	"\aresults\x18\x03 \x03(\v2#.ringward.goclient.PermissionImpact\x12\x0f\n" +
+	"\awarning\x18\x04 \x01(\t\"\x91\x02\n" +
 	"\x18ReadRelationshipsRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x1e\n" +
 	"\n" +
@@ -6678,7 +7209,14 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\vCheckResult\x12\x1c\n" +
 	"\x18CHECK_RESULT_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14CHECK_RESULT_ALLOWED\x10\x01\x12\x17\n" +
-	"\x13CHECK_RESULT_DENIED\x10\x02b\x06proto3"
+	"\x13CHECK_RESULT_DENIED\x10\x02*\xde\x01\n" +
+	"\x10AccessChangeKind\x12\"\n" +
+	"\x1eACCESS_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17ACCESS_CHANGE_KIND_GAIN\x10\x01\x12\x1b\n" +
+	"\x17ACCESS_CHANGE_KIND_LOSS\x10\x02\x12$\n" +
+	" ACCESS_CHANGE_KIND_POSSIBLE_GAIN\x10\x03\x12$\n" +
+	" ACCESS_CHANGE_KIND_POSSIBLE_LOSS\x10\x04\x12 \n" +
+	"\x1cACCESS_CHANGE_KIND_UNDECIDED\x10\x05b\x06proto3"
 
 var (
 	file_ringward_goclient_wire_proto_rawDescOnce sync.Once
@@ -6692,242 +7230,258 @@ func file_ringward_goclient_wire_proto_rawDescGZIP() []byte {
 	return file_ringward_goclient_wire_proto_rawDescData
 }
 
-var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
+var file_ringward_goclient_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_ringward_goclient_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
 var file_ringward_goclient_wire_proto_goTypes = []any{
 	(CheckResult)(0),                                   // 0: ringward.goclient.CheckResult
-	(ExpandTreeNode_Operation)(0),                      // 1: ringward.goclient.ExpandTreeNode.Operation
-	(Condition_Operator)(0),                            // 2: ringward.goclient.Condition.Operator
-	(FeedChange_Operation)(0),                          // 3: ringward.goclient.FeedChange.Operation
-	(Grant_Effect)(0),                                  // 4: ringward.goclient.Grant.Effect
-	(*Attribute)(nil),                                  // 5: ringward.goclient.Attribute
-	(*AttributeFilter)(nil),                            // 6: ringward.goclient.AttributeFilter
-	(*AttributeReadRequest)(nil),                       // 7: ringward.goclient.AttributeReadRequest
-	(*AttributeReadRequestMetadata)(nil),               // 8: ringward.goclient.AttributeReadRequestMetadata
-	(*AttributeReadResponse)(nil),                      // 9: ringward.goclient.AttributeReadResponse
-	(*BooleanArrayValue)(nil),                          // 10: ringward.goclient.BooleanArrayValue
-	(*BooleanValue)(nil),                               // 11: ringward.goclient.BooleanValue
-	(*Context)(nil),                                    // 12: ringward.goclient.Context
-	(*DataWriteRequest)(nil),                           // 13: ringward.goclient.DataWriteRequest
-	(*DataWriteRequestMetadata)(nil),                   // 14: ringward.goclient.DataWriteRequestMetadata
-	(*DataWriteResponse)(nil),                          // 15: ringward.goclient.DataWriteResponse
-	(*DoubleArrayValue)(nil),                           // 16: ringward.goclient.DoubleArrayValue
-	(*DoubleValue)(nil),                                // 17: ringward.goclient.DoubleValue
-	(*Entity)(nil),                                     // 18: ringward.goclient.Entity
-	(*EntityFilter)(nil),                               // 19: ringward.goclient.EntityFilter
-	(*Expand)(nil),                                     // 20: ringward.goclient.Expand
-	(*ExpandLeaf)(nil),                                 // 21: ringward.goclient.ExpandLeaf
-	(*ExpandTreeNode)(nil),                             // 22: ringward.goclient.ExpandTreeNode
-	(*IntegerArrayValue)(nil),                          // 23: ringward.goclient.IntegerArrayValue
-	(*IntegerValue)(nil),                               // 24: ringward.goclient.IntegerValue
-	(*PermissionBulkCheckRequest)(nil),                 // 25: ringward.goclient.PermissionBulkCheckRequest
-	(*PermissionBulkCheckRequestItem)(nil),             // 26: ringward.goclient.PermissionBulkCheckRequestItem
-	(*PermissionCheckRequest)(nil),                     // 27: ringward.goclient.PermissionCheckRequest
-	(*PermissionCheckRequestMetadata)(nil),             // 28: ringward.goclient.PermissionCheckRequestMetadata
-	(*PermissionCheckResponse)(nil),                    // 29: ringward.goclient.PermissionCheckResponse
-	(*PermissionCheckResponseMetadata)(nil),            // 30: ringward.goclient.PermissionCheckResponseMetadata
-	(*PermissionExpandRequest)(nil),                    // 31: ringward.goclient.PermissionExpandRequest
-	(*PermissionExpandRequestMetadata)(nil),            // 32: ringward.goclient.PermissionExpandRequestMetadata
-	(*PermissionExpandResponse)(nil),                   // 33: ringward.goclient.PermissionExpandResponse
-	(*PermissionLookupEntityRequest)(nil),              // 34: ringward.goclient.PermissionLookupEntityRequest
-	(*PermissionLookupEntityRequestMetadata)(nil),      // 35: ringward.goclient.PermissionLookupEntityRequestMetadata
-	(*PermissionLookupEntityResponse)(nil),             // 36: ringward.goclient.PermissionLookupEntityResponse
-	(*PermissionLookupSubjectRequest)(nil),             // 37: ringward.goclient.PermissionLookupSubjectRequest
-	(*PermissionLookupSubjectRequestMetadata)(nil),     // 38: ringward.goclient.PermissionLookupSubjectRequestMetadata
-	(*PermissionSubjectPermissionRequest)(nil),         // 39: ringward.goclient.PermissionSubjectPermissionRequest
-	(*PermissionSubjectPermissionRequestMetadata)(nil), // 40: ringward.goclient.PermissionSubjectPermissionRequestMetadata
-	(*PermissionSubjectPermissionResponse)(nil),        // 41: ringward.goclient.PermissionSubjectPermissionResponse
-	(*RelationReference)(nil),                          // 42: ringward.goclient.RelationReference
-	(*SchemaWriteRequest)(nil),                         // 43: ringward.goclient.SchemaWriteRequest
-	(*SchemaWriteResponse)(nil),                        // 44: ringward.goclient.SchemaWriteResponse
-	(*StringArrayValue)(nil),                           // 45: ringward.goclient.StringArrayValue
-	(*StringValue)(nil),                                // 46: ringward.goclient.StringValue
-	(*Subject)(nil),                                    // 47: ringward.goclient.Subject
-	(*SubjectFilter)(nil),                              // 48: ringward.goclient.SubjectFilter
-	(*Subjects)(nil),                                   // 49: ringward.goclient.Subjects
-	(*Tenant)(nil),                                     // 50: ringward.goclient.Tenant
-	(*TenantCreateRequest)(nil),                        // 51: ringward.goclient.TenantCreateRequest
-	(*TenantCreateResponse)(nil),                       // 52: ringward.goclient.TenantCreateResponse
-	(*TenantDeleteRequest)(nil),                        // 53: ringward.goclient.TenantDeleteRequest
-	(*TenantDeleteResponse)(nil),                       // 54: ringward.goclient.TenantDeleteResponse
-	(*TenantListRequest)(nil),                          // 55: ringward.goclient.TenantListRequest
-	(*TenantListResponse)(nil),                         // 56: ringward.goclient.TenantListResponse
-	(*Tuple)(nil),                                      // 57: ringward.goclient.Tuple
-	(*TupleFilter)(nil),                                // 58: ringward.goclient.TupleFilter
-	(*Values)(nil),                                     // 59: ringward.goclient.Values
-	(*AddRequest)(nil),                                 // 60: ringward.goclient.AddRequest
-	(*ApplyRequest)(nil),                               // 61: ringward.goclient.ApplyRequest
-	(*ApplyResponse)(nil),                              // 62: ringward.goclient.ApplyResponse
-	(*BackupListSchemasRequest)(nil),                   // 63: ringward.goclient.BackupListSchemasRequest
-	(*BackupListSchemasResponse)(nil),                  // 64: ringward.goclient.BackupListSchemasResponse
-	(*CascadeCount)(nil),                               // 65: ringward.goclient.CascadeCount
-	(*CascadeRequest)(nil),                             // 66: ringward.goclient.CascadeRequest
-	(*CascadeResponse)(nil),                            // 67: ringward.goclient.CascadeResponse
-	(*CascadeSummary)(nil),                             // 68: ringward.goclient.CascadeSummary
-	(*Condition)(nil),                                  // 69: ringward.goclient.Condition
-	(*CountRelationshipsRequest)(nil),                  // 70: ringward.goclient.CountRelationshipsRequest
-	(*CountRelationshipsResponse)(nil),                 // 71: ringward.goclient.CountRelationshipsResponse
-	(*DataFilter)(nil),                                 // 72: ringward.goclient.DataFilter
-	(*DecideResponse)(nil),                             // 73: ringward.goclient.DecideResponse
-	(*Evidence)(nil),                                   // 74: ringward.goclient.Evidence
-	(*ExplainRequest)(nil),                             // 75: ringward.goclient.ExplainRequest
-	(*ExplainResponse)(nil),                            // 76: ringward.goclient.ExplainResponse
-	(*FeedChange)(nil),                                 // 77: ringward.goclient.FeedChange
-	(*FeedCommit)(nil),                                 // 78: ringward.goclient.FeedCommit
-	(*FeedRequest)(nil),                                // 79: ringward.goclient.FeedRequest
-	(*FeedResponse)(nil),                               // 80: ringward.goclient.FeedResponse
-	(*FeedStart)(nil),                                  // 81: ringward.goclient.FeedStart
-	(*FilterRequest)(nil),                              // 82: ringward.goclient.FilterRequest
-	(*FilterResponse)(nil),                             // 83: ringward.goclient.FilterResponse
-	(*Grant)(nil),                                      // 84: ringward.goclient.Grant
-	(*ItemError)(nil),                                  // 85: ringward.goclient.ItemError
-	(*ItemResult)(nil),                                 // 86: ringward.goclient.ItemResult
-	(*ListGrantsRequest)(nil),                          // 87: ringward.goclient.ListGrantsRequest
-	(*ListGrantsResponse)(nil),                         // 88: ringward.goclient.ListGrantsResponse
-	(*LookupSubjectsResponse)(nil),                     // 89: ringward.goclient.LookupSubjectsResponse
-	(*LostRestriction)(nil),                            // 90: ringward.goclient.LostRestriction
-	(*Precondition)(nil),                               // 91: ringward.goclient.Precondition
-	(*ReadRelationshipsRequest)(nil),                   // 92: ringward.goclient.ReadRelationshipsRequest
-	(*ReadRelationshipsResponse)(nil),                  // 93: ringward.goclient.ReadRelationshipsResponse
-	(*Relationship)(nil),                               // 94: ringward.goclient.Relationship
-	(*RelationshipWrite)(nil),                          // 95: ringward.goclient.RelationshipWrite
-	(*SchemaVersion)(nil),                              // 96: ringward.goclient.SchemaVersion
-	(*SharedEntity)(nil),                               // 97: ringward.goclient.SharedEntity
-	nil,                                                // 98: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	nil,                                                // 99: ringward.goclient.Values.ValuesEntry
-	(*anypb.Any)(nil),                                  // 100: google.protobuf.Any
-	(*structpb.Struct)(nil),                            // 101: google.protobuf.Struct
-	(*timestamppb.Timestamp)(nil),                      // 102: google.protobuf.Timestamp
+	(AccessChangeKind)(0),                              // 1: ringward.goclient.AccessChangeKind
+	(ExpandTreeNode_Operation)(0),                      // 2: ringward.goclient.ExpandTreeNode.Operation
+	(Condition_Operator)(0),                            // 3: ringward.goclient.Condition.Operator
+	(FeedChange_Operation)(0),                          // 4: ringward.goclient.FeedChange.Operation
+	(Grant_Effect)(0),                                  // 5: ringward.goclient.Grant.Effect
+	(*Attribute)(nil),                                  // 6: ringward.goclient.Attribute
+	(*AttributeFilter)(nil),                            // 7: ringward.goclient.AttributeFilter
+	(*AttributeReadRequest)(nil),                       // 8: ringward.goclient.AttributeReadRequest
+	(*AttributeReadRequestMetadata)(nil),               // 9: ringward.goclient.AttributeReadRequestMetadata
+	(*AttributeReadResponse)(nil),                      // 10: ringward.goclient.AttributeReadResponse
+	(*BooleanArrayValue)(nil),                          // 11: ringward.goclient.BooleanArrayValue
+	(*BooleanValue)(nil),                               // 12: ringward.goclient.BooleanValue
+	(*Context)(nil),                                    // 13: ringward.goclient.Context
+	(*DataWriteRequest)(nil),                           // 14: ringward.goclient.DataWriteRequest
+	(*DataWriteRequestMetadata)(nil),                   // 15: ringward.goclient.DataWriteRequestMetadata
+	(*DataWriteResponse)(nil),                          // 16: ringward.goclient.DataWriteResponse
+	(*DoubleArrayValue)(nil),                           // 17: ringward.goclient.DoubleArrayValue
+	(*DoubleValue)(nil),                                // 18: ringward.goclient.DoubleValue
+	(*Entity)(nil),                                     // 19: ringward.goclient.Entity
+	(*EntityFilter)(nil),                               // 20: ringward.goclient.EntityFilter
+	(*Expand)(nil),                                     // 21: ringward.goclient.Expand
+	(*ExpandLeaf)(nil),                                 // 22: ringward.goclient.ExpandLeaf
+	(*ExpandTreeNode)(nil),                             // 23: ringward.goclient.ExpandTreeNode
+	(*IntegerArrayValue)(nil),                          // 24: ringward.goclient.IntegerArrayValue
+	(*IntegerValue)(nil),                               // 25: ringward.goclient.IntegerValue
+	(*PermissionBulkCheckRequest)(nil),                 // 26: ringward.goclient.PermissionBulkCheckRequest
+	(*PermissionBulkCheckRequestItem)(nil),             // 27: ringward.goclient.PermissionBulkCheckRequestItem
+	(*PermissionCheckRequest)(nil),                     // 28: ringward.goclient.PermissionCheckRequest
+	(*PermissionCheckRequestMetadata)(nil),             // 29: ringward.goclient.PermissionCheckRequestMetadata
+	(*PermissionCheckResponse)(nil),                    // 30: ringward.goclient.PermissionCheckResponse
+	(*PermissionCheckResponseMetadata)(nil),            // 31: ringward.goclient.PermissionCheckResponseMetadata
+	(*PermissionExpandRequest)(nil),                    // 32: ringward.goclient.PermissionExpandRequest
+	(*PermissionExpandRequestMetadata)(nil),            // 33: ringward.goclient.PermissionExpandRequestMetadata
+	(*PermissionExpandResponse)(nil),                   // 34: ringward.goclient.PermissionExpandResponse
+	(*PermissionLookupEntityRequest)(nil),              // 35: ringward.goclient.PermissionLookupEntityRequest
+	(*PermissionLookupEntityRequestMetadata)(nil),      // 36: ringward.goclient.PermissionLookupEntityRequestMetadata
+	(*PermissionLookupEntityResponse)(nil),             // 37: ringward.goclient.PermissionLookupEntityResponse
+	(*PermissionLookupSubjectRequest)(nil),             // 38: ringward.goclient.PermissionLookupSubjectRequest
+	(*PermissionLookupSubjectRequestMetadata)(nil),     // 39: ringward.goclient.PermissionLookupSubjectRequestMetadata
+	(*PermissionSubjectPermissionRequest)(nil),         // 40: ringward.goclient.PermissionSubjectPermissionRequest
+	(*PermissionSubjectPermissionRequestMetadata)(nil), // 41: ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	(*PermissionSubjectPermissionResponse)(nil),        // 42: ringward.goclient.PermissionSubjectPermissionResponse
+	(*RelationReference)(nil),                          // 43: ringward.goclient.RelationReference
+	(*SchemaWriteRequest)(nil),                         // 44: ringward.goclient.SchemaWriteRequest
+	(*SchemaWriteResponse)(nil),                        // 45: ringward.goclient.SchemaWriteResponse
+	(*StringArrayValue)(nil),                           // 46: ringward.goclient.StringArrayValue
+	(*StringValue)(nil),                                // 47: ringward.goclient.StringValue
+	(*Subject)(nil),                                    // 48: ringward.goclient.Subject
+	(*SubjectFilter)(nil),                              // 49: ringward.goclient.SubjectFilter
+	(*Subjects)(nil),                                   // 50: ringward.goclient.Subjects
+	(*Tenant)(nil),                                     // 51: ringward.goclient.Tenant
+	(*TenantCreateRequest)(nil),                        // 52: ringward.goclient.TenantCreateRequest
+	(*TenantCreateResponse)(nil),                       // 53: ringward.goclient.TenantCreateResponse
+	(*TenantDeleteRequest)(nil),                        // 54: ringward.goclient.TenantDeleteRequest
+	(*TenantDeleteResponse)(nil),                       // 55: ringward.goclient.TenantDeleteResponse
+	(*TenantListRequest)(nil),                          // 56: ringward.goclient.TenantListRequest
+	(*TenantListResponse)(nil),                         // 57: ringward.goclient.TenantListResponse
+	(*Tuple)(nil),                                      // 58: ringward.goclient.Tuple
+	(*TupleFilter)(nil),                                // 59: ringward.goclient.TupleFilter
+	(*Values)(nil),                                     // 60: ringward.goclient.Values
+	(*AccessChange)(nil),                               // 61: ringward.goclient.AccessChange
+	(*AddRequest)(nil),                                 // 62: ringward.goclient.AddRequest
+	(*ApplyRequest)(nil),                               // 63: ringward.goclient.ApplyRequest
+	(*ApplyResponse)(nil),                              // 64: ringward.goclient.ApplyResponse
+	(*BackupListSchemasRequest)(nil),                   // 65: ringward.goclient.BackupListSchemasRequest
+	(*BackupListSchemasResponse)(nil),                  // 66: ringward.goclient.BackupListSchemasResponse
+	(*CascadeCount)(nil),                               // 67: ringward.goclient.CascadeCount
+	(*CascadeRequest)(nil),                             // 68: ringward.goclient.CascadeRequest
+	(*CascadeResponse)(nil),                            // 69: ringward.goclient.CascadeResponse
+	(*CascadeSummary)(nil),                             // 70: ringward.goclient.CascadeSummary
+	(*ChangedCheck)(nil),                               // 71: ringward.goclient.ChangedCheck
+	(*Condition)(nil),                                  // 72: ringward.goclient.Condition
+	(*CountRelationshipsRequest)(nil),                  // 73: ringward.goclient.CountRelationshipsRequest
+	(*CountRelationshipsResponse)(nil),                 // 74: ringward.goclient.CountRelationshipsResponse
+	(*DataFilter)(nil),                                 // 75: ringward.goclient.DataFilter
+	(*DecideResponse)(nil),                             // 76: ringward.goclient.DecideResponse
+	(*Evidence)(nil),                                   // 77: ringward.goclient.Evidence
+	(*ExplainRequest)(nil),                             // 78: ringward.goclient.ExplainRequest
+	(*ExplainResponse)(nil),                            // 79: ringward.goclient.ExplainResponse
+	(*FeedChange)(nil),                                 // 80: ringward.goclient.FeedChange
+	(*FeedCommit)(nil),                                 // 81: ringward.goclient.FeedCommit
+	(*FeedRequest)(nil),                                // 82: ringward.goclient.FeedRequest
+	(*FeedResponse)(nil),                               // 83: ringward.goclient.FeedResponse
+	(*FeedStart)(nil),                                  // 84: ringward.goclient.FeedStart
+	(*FilterRequest)(nil),                              // 85: ringward.goclient.FilterRequest
+	(*FilterResponse)(nil),                             // 86: ringward.goclient.FilterResponse
+	(*Grant)(nil),                                      // 87: ringward.goclient.Grant
+	(*ItemError)(nil),                                  // 88: ringward.goclient.ItemError
+	(*ItemResult)(nil),                                 // 89: ringward.goclient.ItemResult
+	(*ListGrantsRequest)(nil),                          // 90: ringward.goclient.ListGrantsRequest
+	(*ListGrantsResponse)(nil),                         // 91: ringward.goclient.ListGrantsResponse
+	(*LookupSubjectsResponse)(nil),                     // 92: ringward.goclient.LookupSubjectsResponse
+	(*LostRestriction)(nil),                            // 93: ringward.goclient.LostRestriction
+	(*PermissionImpact)(nil),                           // 94: ringward.goclient.PermissionImpact
+	(*Precondition)(nil),                               // 95: ringward.goclient.Precondition
+	(*PreviewApplyRequest)(nil),                        // 96: ringward.goclient.PreviewApplyRequest
+	(*PreviewResponse)(nil),                            // 97: ringward.goclient.PreviewResponse
+	(*ReadRelationshipsRequest)(nil),                   // 98: ringward.goclient.ReadRelationshipsRequest
+	(*ReadRelationshipsResponse)(nil),                  // 99: ringward.goclient.ReadRelationshipsResponse
+	(*Relationship)(nil),                               // 100: ringward.goclient.Relationship
+	(*RelationshipWrite)(nil),                          // 101: ringward.goclient.RelationshipWrite
+	(*SchemaVersion)(nil),                              // 102: ringward.goclient.SchemaVersion
+	(*SharedEntity)(nil),                               // 103: ringward.goclient.SharedEntity
+	nil,                                                // 104: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	nil,                                                // 105: ringward.goclient.Values.ValuesEntry
+	(*anypb.Any)(nil),                                  // 106: google.protobuf.Any
+	(*structpb.Struct)(nil),                            // 107: google.protobuf.Struct
+	(*timestamppb.Timestamp)(nil),                      // 108: google.protobuf.Timestamp
 }
 var file_ringward_goclient_wire_proto_depIdxs = []int32{
-	18,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
-	100, // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
-	19,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
-	8,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
-	6,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
-	5,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
-	57,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
-	5,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
-	101, // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
-	14,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
-	57,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
-	5,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
-	18,  // 12: ringward.goclient.Expand.entity:type_name -> ringward.goclient.Entity
-	22,  // 13: ringward.goclient.Expand.expand:type_name -> ringward.goclient.ExpandTreeNode
-	21,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
-	49,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
-	59,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
-	100, // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
-	1,   // 18: ringward.goclient.ExpandTreeNode.operation:type_name -> ringward.goclient.ExpandTreeNode.Operation
-	20,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
-	28,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	26,  // 21: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
-	12,  // 22: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
-	18,  // 23: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
-	47,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
-	28,  // 25: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	18,  // 26: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 27: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
-	12,  // 28: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
+	19,  // 0: ringward.goclient.Attribute.entity:type_name -> ringward.goclient.Entity
+	106, // 1: ringward.goclient.Attribute.value:type_name -> google.protobuf.Any
+	20,  // 2: ringward.goclient.AttributeFilter.entity:type_name -> ringward.goclient.EntityFilter
+	9,   // 3: ringward.goclient.AttributeReadRequest.metadata:type_name -> ringward.goclient.AttributeReadRequestMetadata
+	7,   // 4: ringward.goclient.AttributeReadRequest.filter:type_name -> ringward.goclient.AttributeFilter
+	6,   // 5: ringward.goclient.AttributeReadResponse.attributes:type_name -> ringward.goclient.Attribute
+	58,  // 6: ringward.goclient.Context.tuples:type_name -> ringward.goclient.Tuple
+	6,   // 7: ringward.goclient.Context.attributes:type_name -> ringward.goclient.Attribute
+	107, // 8: ringward.goclient.Context.data:type_name -> google.protobuf.Struct
+	15,  // 9: ringward.goclient.DataWriteRequest.metadata:type_name -> ringward.goclient.DataWriteRequestMetadata
+	58,  // 10: ringward.goclient.DataWriteRequest.tuples:type_name -> ringward.goclient.Tuple
+	6,   // 11: ringward.goclient.DataWriteRequest.attributes:type_name -> ringward.goclient.Attribute
+	19,  // 12: ringward.goclient.Expand.entity:type_name -> ringward.goclient.Entity
+	23,  // 13: ringward.goclient.Expand.expand:type_name -> ringward.goclient.ExpandTreeNode
+	22,  // 14: ringward.goclient.Expand.leaf:type_name -> ringward.goclient.ExpandLeaf
+	50,  // 15: ringward.goclient.ExpandLeaf.subjects:type_name -> ringward.goclient.Subjects
+	60,  // 16: ringward.goclient.ExpandLeaf.values:type_name -> ringward.goclient.Values
+	106, // 17: ringward.goclient.ExpandLeaf.value:type_name -> google.protobuf.Any
+	2,   // 18: ringward.goclient.ExpandTreeNode.operation:type_name -> ringward.goclient.ExpandTreeNode.Operation
+	21,  // 19: ringward.goclient.ExpandTreeNode.children:type_name -> ringward.goclient.Expand
+	29,  // 20: ringward.goclient.PermissionBulkCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	27,  // 21: ringward.goclient.PermissionBulkCheckRequest.items:type_name -> ringward.goclient.PermissionBulkCheckRequestItem
+	13,  // 22: ringward.goclient.PermissionBulkCheckRequest.context:type_name -> ringward.goclient.Context
+	19,  // 23: ringward.goclient.PermissionBulkCheckRequestItem.entity:type_name -> ringward.goclient.Entity
+	48,  // 24: ringward.goclient.PermissionBulkCheckRequestItem.subject:type_name -> ringward.goclient.Subject
+	29,  // 25: ringward.goclient.PermissionCheckRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	19,  // 26: ringward.goclient.PermissionCheckRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 27: ringward.goclient.PermissionCheckRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 28: ringward.goclient.PermissionCheckRequest.context:type_name -> ringward.goclient.Context
 	0,   // 29: ringward.goclient.PermissionCheckResponse.can:type_name -> ringward.goclient.CheckResult
-	30,  // 30: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
-	32,  // 31: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
-	18,  // 32: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
-	12,  // 33: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
-	20,  // 34: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
-	35,  // 35: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	47,  // 36: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
-	12,  // 37: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
-	38,  // 38: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
-	18,  // 39: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
-	42,  // 40: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
-	12,  // 41: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
-	40,  // 42: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
-	18,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
-	12,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
-	98,  // 46: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
-	47,  // 47: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
-	102, // 48: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
-	50,  // 49: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
-	50,  // 50: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
-	18,  // 51: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
-	47,  // 52: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
-	19,  // 53: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
-	48,  // 54: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
-	99,  // 55: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
-	95,  // 56: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	5,   // 57: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
-	91,  // 58: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	72,  // 59: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	95,  // 60: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	5,   // 61: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	102, // 62: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	96,  // 63: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
-	18,  // 64: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
-	42,  // 65: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
-	97,  // 66: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
-	90,  // 67: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
-	68,  // 68: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
-	65,  // 69: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
-	2,   // 70: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
-	69,  // 71: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
-	58,  // 72: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	58,  // 73: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
-	6,   // 74: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
-	57,  // 75: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
-	86,  // 76: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
-	57,  // 77: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
-	5,   // 78: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
-	28,  // 79: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	18,  // 80: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 81: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
-	12,  // 82: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
-	0,   // 83: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
-	74,  // 84: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
-	3,   // 85: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
-	57,  // 86: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
-	5,   // 87: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
-	102, // 88: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
-	102, // 89: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
-	77,  // 90: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
-	78,  // 91: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
-	81,  // 92: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
-	35,  // 93: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	47,  // 94: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
-	12,  // 95: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
-	69,  // 96: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
-	18,  // 97: ringward.goclient.Grant.entity:type_name -> ringward.goclient.Entity
-	47,  // 98: ringward.goclient.Grant.subject:type_name -> ringward.goclient.Subject
-	4,   // 99: ringward.goclient.Grant.effect:type_name -> ringward.goclient.Grant.Effect
-	102, // 100: ringward.goclient.Grant.starts_at:type_name -> google.protobuf.Timestamp
-	102, // 101: ringward.goclient.Grant.ends_at:type_name -> google.protobuf.Timestamp
-	0,   // 102: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
-	85,  // 103: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
-	28,  // 104: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	18,  // 105: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
-	47,  // 106: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
-	12,  // 107: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
-	84,  // 108: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
-	0,   // 109: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
-	72,  // 110: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	72,  // 111: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	58,  // 112: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	94,  // 113: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	57,  // 114: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	102, // 115: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	102, // 116: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	57,  // 117: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	102, // 118: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	102, // 119: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	102, // 120: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	0,   // 121: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
-	100, // 122: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
-	123, // [123:123] is the sub-list for method output_type
-	123, // [123:123] is the sub-list for method input_type
-	123, // [123:123] is the sub-list for extension type_name
-	123, // [123:123] is the sub-list for extension extendee
-	0,   // [0:123] is the sub-list for field type_name
+	31,  // 30: ringward.goclient.PermissionCheckResponse.metadata:type_name -> ringward.goclient.PermissionCheckResponseMetadata
+	33,  // 31: ringward.goclient.PermissionExpandRequest.metadata:type_name -> ringward.goclient.PermissionExpandRequestMetadata
+	19,  // 32: ringward.goclient.PermissionExpandRequest.entity:type_name -> ringward.goclient.Entity
+	13,  // 33: ringward.goclient.PermissionExpandRequest.context:type_name -> ringward.goclient.Context
+	21,  // 34: ringward.goclient.PermissionExpandResponse.tree:type_name -> ringward.goclient.Expand
+	36,  // 35: ringward.goclient.PermissionLookupEntityRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	48,  // 36: ringward.goclient.PermissionLookupEntityRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 37: ringward.goclient.PermissionLookupEntityRequest.context:type_name -> ringward.goclient.Context
+	39,  // 38: ringward.goclient.PermissionLookupSubjectRequest.metadata:type_name -> ringward.goclient.PermissionLookupSubjectRequestMetadata
+	19,  // 39: ringward.goclient.PermissionLookupSubjectRequest.entity:type_name -> ringward.goclient.Entity
+	43,  // 40: ringward.goclient.PermissionLookupSubjectRequest.subject_reference:type_name -> ringward.goclient.RelationReference
+	13,  // 41: ringward.goclient.PermissionLookupSubjectRequest.context:type_name -> ringward.goclient.Context
+	41,  // 42: ringward.goclient.PermissionSubjectPermissionRequest.metadata:type_name -> ringward.goclient.PermissionSubjectPermissionRequestMetadata
+	19,  // 43: ringward.goclient.PermissionSubjectPermissionRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 44: ringward.goclient.PermissionSubjectPermissionRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 45: ringward.goclient.PermissionSubjectPermissionRequest.context:type_name -> ringward.goclient.Context
+	104, // 46: ringward.goclient.PermissionSubjectPermissionResponse.results:type_name -> ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry
+	48,  // 47: ringward.goclient.Subjects.subjects:type_name -> ringward.goclient.Subject
+	108, // 48: ringward.goclient.Tenant.created_at:type_name -> google.protobuf.Timestamp
+	51,  // 49: ringward.goclient.TenantCreateResponse.tenant:type_name -> ringward.goclient.Tenant
+	51,  // 50: ringward.goclient.TenantListResponse.tenants:type_name -> ringward.goclient.Tenant
+	19,  // 51: ringward.goclient.Tuple.entity:type_name -> ringward.goclient.Entity
+	48,  // 52: ringward.goclient.Tuple.subject:type_name -> ringward.goclient.Subject
+	20,  // 53: ringward.goclient.TupleFilter.entity:type_name -> ringward.goclient.EntityFilter
+	49,  // 54: ringward.goclient.TupleFilter.subject:type_name -> ringward.goclient.SubjectFilter
+	105, // 55: ringward.goclient.Values.values:type_name -> ringward.goclient.Values.ValuesEntry
+	1,   // 56: ringward.goclient.AccessChange.kind:type_name -> ringward.goclient.AccessChangeKind
+	71,  // 57: ringward.goclient.AccessChange.examples:type_name -> ringward.goclient.ChangedCheck
+	108, // 58: ringward.goclient.AccessChange.as_of:type_name -> google.protobuf.Timestamp
+	101, // 59: ringward.goclient.AddRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	6,   // 60: ringward.goclient.AddRequest.attributes:type_name -> ringward.goclient.Attribute
+	95,  // 61: ringward.goclient.ApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	75,  // 62: ringward.goclient.ApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	101, // 63: ringward.goclient.ApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	6,   // 64: ringward.goclient.ApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	108, // 65: ringward.goclient.ApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	102, // 66: ringward.goclient.BackupListSchemasResponse.versions:type_name -> ringward.goclient.SchemaVersion
+	19,  // 67: ringward.goclient.CascadeRequest.entities:type_name -> ringward.goclient.Entity
+	43,  // 68: ringward.goclient.CascadeRequest.belongs_to:type_name -> ringward.goclient.RelationReference
+	103, // 69: ringward.goclient.CascadeResponse.shared:type_name -> ringward.goclient.SharedEntity
+	93,  // 70: ringward.goclient.CascadeResponse.restrictions:type_name -> ringward.goclient.LostRestriction
+	70,  // 71: ringward.goclient.CascadeResponse.summary:type_name -> ringward.goclient.CascadeSummary
+	67,  // 72: ringward.goclient.CascadeSummary.types:type_name -> ringward.goclient.CascadeCount
+	3,   // 73: ringward.goclient.Condition.operator:type_name -> ringward.goclient.Condition.Operator
+	72,  // 74: ringward.goclient.Condition.operands:type_name -> ringward.goclient.Condition
+	59,  // 75: ringward.goclient.CountRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	59,  // 76: ringward.goclient.DataFilter.tuple_filter:type_name -> ringward.goclient.TupleFilter
+	7,   // 77: ringward.goclient.DataFilter.attribute_filter:type_name -> ringward.goclient.AttributeFilter
+	58,  // 78: ringward.goclient.DataFilter.tuple:type_name -> ringward.goclient.Tuple
+	89,  // 79: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
+	58,  // 80: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
+	6,   // 81: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
+	29,  // 82: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	19,  // 83: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 84: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 85: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
+	0,   // 86: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
+	77,  // 87: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
+	4,   // 88: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
+	58,  // 89: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
+	6,   // 90: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
+	108, // 91: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 92: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
+	80,  // 93: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
+	81,  // 94: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
+	84,  // 95: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
+	36,  // 96: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	48,  // 97: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 98: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
+	72,  // 99: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
+	19,  // 100: ringward.goclient.Grant.entity:type_name -> ringward.goclient.Entity
+	48,  // 101: ringward.goclient.Grant.subject:type_name -> ringward.goclient.Subject
+	5,   // 102: ringward.goclient.Grant.effect:type_name -> ringward.goclient.Grant.Effect
+	108, // 103: ringward.goclient.Grant.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 104: ringward.goclient.Grant.ends_at:type_name -> google.protobuf.Timestamp
+	0,   // 105: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	88,  // 106: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	29,  // 107: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	19,  // 108: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 109: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 110: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
+	87,  // 111: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
+	0,   // 112: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
+	61,  // 113: ringward.goclient.PermissionImpact.changes:type_name -> ringward.goclient.AccessChange
+	75,  // 114: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	75,  // 115: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	95,  // 116: ringward.goclient.PreviewApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	75,  // 117: ringward.goclient.PreviewApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	101, // 118: ringward.goclient.PreviewApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	6,   // 119: ringward.goclient.PreviewApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	108, // 120: ringward.goclient.PreviewApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	94,  // 121: ringward.goclient.PreviewResponse.results:type_name -> ringward.goclient.PermissionImpact
+	59,  // 122: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	100, // 123: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	58,  // 124: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	108, // 125: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 126: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	58,  // 127: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	108, // 128: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 129: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	108, // 130: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 131: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	106, // 132: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	133, // [133:133] is the sub-list for method output_type
+	133, // [133:133] is the sub-list for method input_type
+	133, // [133:133] is the sub-list for extension type_name
+	133, // [133:133] is the sub-list for extension extendee
+	0,   // [0:133] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }
@@ -6944,21 +7498,21 @@ func file_ringward_goclient_wire_proto_init() {
 		(*ExpandLeaf_Values)(nil),
 		(*ExpandLeaf_Value)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[57].OneofWrappers = []any{}
-	file_ringward_goclient_wire_proto_msgTypes[67].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[58].OneofWrappers = []any{}
+	file_ringward_goclient_wire_proto_msgTypes[69].OneofWrappers = []any{
 		(*DataFilter_TupleFilter)(nil),
 		(*DataFilter_AttributeFilter)(nil),
 		(*DataFilter_Tuple)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[69].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[71].OneofWrappers = []any{
 		(*Evidence_Tuple)(nil),
 		(*Evidence_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[72].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[74].OneofWrappers = []any{
 		(*FeedChange_Tuple)(nil),
 		(*FeedChange_Attribute)(nil),
 	}
-	file_ringward_goclient_wire_proto_msgTypes[86].OneofWrappers = []any{
+	file_ringward_goclient_wire_proto_msgTypes[89].OneofWrappers = []any{
 		(*Precondition_MustExist)(nil),
 		(*Precondition_MustNotExist)(nil),
 	}
@@ -6967,8 +7521,8 @@ func file_ringward_goclient_wire_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringward_goclient_wire_proto_rawDesc), len(file_ringward_goclient_wire_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   95,
+			NumEnums:      6,
+			NumMessages:   100,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -23,6 +23,7 @@ from ringward.api.rpc.author import current_author
 from ringward.api.rpc.bundle import find_bundle, report_skipped, warn_of_lists
 from ringward.api.rpc.pages import copying, fill_page, page_request
 from ringward.api.rpc.reads import read_rows
+from ringward.api.rpc.writes.dry_run import DryRun, dry_run
 from ringward.api.rpc.writes.grant_deletes import GrantDeletes
 from ringward.api.rpc.writes.unmatched_deletes import UnmatchedDeletes
 from ringward.api.rpc.writes.write_schemas import WriteSchemas, under_schemas
@@ -76,6 +77,9 @@ from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter
 from ringward.storage.renames.twins import names_in, names_in_change
 
 _ITEMS_PER_SLICE = 100
+
+type _Finish[T] = Callable[[WriteSchemas, AtomicChange], Awaitable[T]]
+"""The last step of a change: ``_apply``, or ``_dry_run``."""
 
 
 class DataService:
@@ -141,12 +145,12 @@ class DataService:
 
         Raises NotFound for a filter that cannot match.
         """
-        applied = await self._delete(request.tenant_id, deletion_of(request).deletes)
+        applied = await self._delete(request.tenant_id, deletion_of(request).deletes, self._apply)
         return DataDeleteResponse(snap_token=applied.snap_token)
 
     async def delete_relationships(self, request: RelationshipDeleteRequest) -> RelationshipDeleteResponse:
         """Delete the tuples that the filter matches; it must not be empty. Raises as ``delete``."""
-        applied = await self._delete(request.tenant_id, deletion_of(request).deletes)
+        applied = await self._delete(request.tenant_id, deletion_of(request).deletes, self._apply)
         return RelationshipDeleteResponse(snap_token=applied.snap_token)
 
     async def run_bundle(self, request: BundleRunRequest) -> BundleRunResponse:
@@ -186,31 +190,13 @@ class DataService:
         Raises FailedPrecondition, as ``filter_from_proto`` and ``admit_filter`` for a filter, and otherwise as
         ``write`` and ``delete``. Filters count against max_data_per_write, too.
         """
-        preconditions = [precondition_from_proto(message) for message in request.preconditions]
-        deletes = [filter_from_proto(message) for message in request.deletes]
-        writes, relationships = await self._timed_changeset(request)
-        writes = replace(writes, periods=periods_of(relationships))
-        change = AtomicChange(preconditions, deletes, [writes])
-        filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
-        written = len(writes.tuples_written) + len(writes.attributes_written)
-        self._ensure_within_limit(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
-        not_after = _not_after_of(request)
-        ending = [each.key for each in relationships if each.period.ends_at is not None]
+        return await self._atomic(request, partial(self._apply, not_after=_not_after_of(request)))
 
-        async def commit(schemas: WriteSchemas) -> ApplyResponse:
-            with _naming_renames(schemas, change):
-                for where in filters:
-                    admit_filter(schemas.names, where)
-            whole = await self._with_grants(schemas, change, ending=ending)
-            # From here on the store enforces not_after, since only it knows whether the commit has begun.
-            limit.reschedule(None)
-            return await self._apply(schemas, whole, not_after=not_after)
-
-        try:
-            async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
-                return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
-        except TimeoutError as error:
-            raise DeadlineExceeded("not_after has passed; nothing was written") from error
+    async def dry_run(self, request: ApplyRequest | DeleteRequest) -> DryRun:
+        """Return the change that ``apply`` or ``delete_matching`` would make now, or raise as they would."""
+        if isinstance(request, ApplyRequest):
+            return await self._atomic(request, self._dry_run)
+        return await self._delete(request.tenant_id, filters_to_delete(request), self._dry_run)
 
     async def add(self, request: AddRequest) -> ApplyResponse:
         """Write relationships without shortening the period of any.
@@ -234,7 +220,34 @@ class DataService:
 
     async def delete_matching(self, request: DeleteRequest) -> ApplyResponse:
         """Delete by filters of any breadth, in one transaction. Raises as ``delete``."""
-        return await self._delete(request.tenant_id, filters_to_delete(request))
+        return await self._delete(request.tenant_id, filters_to_delete(request), self._apply)
+
+    async def _atomic[T](self, request: ApplyRequest, finish: _Finish[T]) -> T:
+        preconditions = [precondition_from_proto(message) for message in request.preconditions]
+        deletes = [filter_from_proto(message) for message in request.deletes]
+        writes, relationships = await self._timed_changeset(request)
+        writes = replace(writes, periods=periods_of(relationships))
+        change = AtomicChange(preconditions, deletes, [writes])
+        filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
+        written = len(writes.tuples_written) + len(writes.attributes_written)
+        self._ensure_within_limit(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
+        not_after = _not_after_of(request)
+        ending = [each.key for each in relationships if each.period.ends_at is not None]
+
+        async def commit(schemas: WriteSchemas) -> T:
+            with _naming_renames(schemas, change):
+                for where in filters:
+                    admit_filter(schemas.names, where)
+            whole = await self._with_grants(schemas, change, ending=ending)
+            # From here on the store enforces not_after, since only it knows whether the commit has begun.
+            limit.reschedule(None)
+            return await finish(schemas, whole)
+
+        try:
+            async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
+                return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
+        except TimeoutError as error:
+            raise DeadlineExceeded("not_after has passed; nothing was written") from error
 
     async def _write(
         self, tenant: str, version: str, tuple_messages: Sequence[pb.Tuple], attribute_messages: Sequence[pb.Attribute]
@@ -246,9 +259,9 @@ class DataService:
 
         return (await under_schemas(self._invoker, tenant, commit, version=version)).snap_token
 
-    async def _delete(self, tenant: str, filters: Sequence[DataFilter]) -> ApplyResponse:
-        async def commit(schemas: WriteSchemas) -> ApplyResponse:
-            return await self._apply(schemas, await self._with_grants(schemas, AtomicChange(deletes=filters)))
+    async def _delete[T](self, tenant: str, filters: Sequence[DataFilter], finish: _Finish[T]) -> T:
+        async def commit(schemas: WriteSchemas) -> T:
+            return await finish(schemas, await self._with_grants(schemas, AtomicChange(deletes=filters)))
 
         return await under_schemas(self._invoker, tenant, commit)
 
@@ -288,14 +301,17 @@ class DataService:
         self, schemas: WriteSchemas, change: AtomicChange, *, bundle: str = "", not_after: float = inf
     ) -> ApplyResponse:
         """Validate the rows that a change writes, and apply it; all RPCs of this class that change data end here."""
-        with _naming_renames(schemas, change):
-            await schemas.admit(change)
+        await _admit(schemas, change)
         author = current_author()._replace(bundle=bundle)
         async with self._invoker.writes.writing(schemas.tenant):
             snapshot, deleted = await self._storage.apply(
                 schemas.tenant, change, schema=schemas.required, author=author, not_after=not_after
             )
         return ApplyResponse(snap_token=encode_snap_token(snapshot, self._storage.mark), deleted=deleted)
+
+    async def _dry_run(self, schemas: WriteSchemas, change: AtomicChange) -> DryRun:
+        await _admit(schemas, change)
+        return await dry_run(self._storage, self._invoker, schemas, change)
 
     async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
         relationships = await _converted(request.relationships, relationship_from_proto)
@@ -313,6 +329,11 @@ class DataService:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
+
+
+async def _admit(schemas: WriteSchemas, change: AtomicChange) -> None:
+    with _naming_renames(schemas, change):
+        await schemas.admit(change)
 
 
 def _writes_ban(schemas: WriteSchemas, changesets: Sequence[Changeset]) -> bool:

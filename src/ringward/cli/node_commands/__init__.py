@@ -13,5 +13,8 @@ that ask or read.
 Printing: output.py formats results as text or JSON, warnings.py warns of likely mistakes in data and filters, and
 undo_id.py prints the command that undoes a change. undo_text.py formats the plan and the result of an undo.
 
+Comparing access: impact.py has the --fail-on options and the report, which ``schema`` uses too. preview.py asks about a
+change of data.
+
 Start at command.py, then read tenant.py, the simplest command.
 """

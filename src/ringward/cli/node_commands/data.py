@@ -13,16 +13,19 @@ import grpc
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, parse_texts
+from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.cascade import RELATION, CascadeOptions, delete_cascade
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
+from ringward.cli.node_commands.impact import ImpactOptions, impact_options, print_impacts
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
+from ringward.cli.node_commands.preview import guard_change, preview_change
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
-    lifted_warnings,
     may_match_grants,
     unmatched_wildcards,
+    warn_of_restrictions,
     warn_of_wildcards,
     written_warnings,
 )
@@ -60,6 +63,7 @@ Examples:
   ringward data delete document:plan#owner@user:ann
   ringward data delete organization:acme --cascade project#organization
   ringward data apply --delete document:plan#owner --write document:plan#owner@user:bob
+  ringward data apply --write team:sales#member@user:eve --dry-run     who would gain or lose access
   ringward data watch
 
 For files of any size: ringward import."""
@@ -218,8 +222,9 @@ def current_token(node: NodeClient, output: str) -> None:
     help="Also remove the entities that belong to a removed one by this relation; may be repeated.",
 )
 @click.option("--lift-restrictions", is_flag=True, help="Cascade even if remaining entities lose restrictions.")
-@click.option("--dry-run", is_flag=True, help="Delete nothing; print what would be deleted.")
+@click.option("--dry-run", is_flag=True, help="Delete nothing; print the matches, and who would gain or lose access.")
 @click.option("--yes", is_flag=True, help="Do not ask; nothing is asked either where no terminal answers.")
+@impact_options
 @output_option
 def delete(
     node: NodeClient,
@@ -230,33 +235,37 @@ def delete(
     dry_run: bool,
     yes: bool,
     output: str,
+    **more: Any,
 ) -> None:
     """Delete the relationships and attributes that match a pattern; see `ringward data read --help`.
 
     `document:plan` deletes all that is stored of the entity itself, and no relationships in which it is the subject.
     Prints how many rows were deleted, and warns if that lifts restrictions. A pattern that no version of the schema
-    lets match is refused.
+    lets match is refused. --dry-run prints the rows, and on standard error who would gain and who would lose access.
 
     With --cascade, each PATTERN is one entity. It is removed in one transaction, with all that belongs to it, and with
     the relationships in which any of these is the subject. That needs the roles read and write-data.
 
-    Exit code: 0 on success; 1 if you decline at the prompt, or a cascade needs --lift-restrictions; 2 on error.
+    Exit code: 0 on success; 1 if you decline at the prompt, or a cascade needs --lift-restrictions; 2 on error; 3 if a
+    --fail-on option applies, and nothing was deleted.
     """
+    options = ImpactOptions(**more)
     if belongs_to:
+        if options.may_fail:
+            raise click.UsageError("a cascade does not compare access; it stops if it would lift a restriction")
+        warn_of_ignored("examples", "time_limit", reason="with --cascade")
         delete_cascade(node, patterns, CascadeOptions(belongs_to, lift_restrictions, dry_run, yes, output))
         return
     if lift_restrictions:
         raise click.UsageError("--lift-restrictions is for --cascade; a plain delete only warns of restrictions")
     if dry_run:
-        _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
-        if may_match_grants(node, patterns):
-            warn("the deletion also removes matching relationships that have a condition, which are not listed")
-        _warn_of_restrictions(node, patterns)
+        _preview_deletion(node, patterns, options, output)
         return
     # A filter without a subject relation also matches that subject's usersets, such as group:staff#member.
     for pattern in patterns:
         if pattern.is_relationship and not pattern.subject_relation and not yes:
             _require_no_userset(node, pattern)
+    guard_change(node, delete_request(node.tenant, patterns), options)
     _warn_of_restrictions(node, patterns)
     if wide := [str(pattern) for pattern in patterns if not (pattern.is_relationship or pattern.is_attribute)]:
         place = f"from tenant {node.tenant!r} at {node.address}"
@@ -412,6 +421,22 @@ def _value_of(item: DataItem) -> dict[str, Any]:
     return {**to_object(tuple_to_proto(item.key)), **times}
 
 
+def _preview_deletion(node: NodeClient, patterns: Sequence[DataPattern], options: ImpactOptions, output: str) -> None:
+    """Print the rows that a deletion matches, and how it would change access."""
+    impacts = None
+    if len(patterns) <= _PATTERNS_PER_CALL or options.may_fail:
+        impacts = preview_change(node, delete_request(node.tenant, patterns), options, is_needed=options.may_fail)
+    else:
+        warn(f"who gains or loses access is unknown: there are more than {_PATTERNS_PER_CALL} patterns")
+    _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
+    if may_match_grants(node, patterns):
+        warn("the deletion also removes matching relationships that have a condition, which are not listed")
+    _warn_of_restrictions(node, patterns)
+    # Standard output has only the rows, so that a script can keep them.
+    print_impacts(impacts or (), options, is_error=True)
+    options.enforce(impacts)
+
+
 def _delete_matching(node: NodeClient, patterns: Sequence[DataPattern], output: str) -> None:
     # Probe before the deletion: afterwards, no pattern matches anything.
     unmatched = unmatched_wildcards(node, patterns)
@@ -446,8 +471,7 @@ def _parts_of(patterns: Sequence[DataPattern]) -> Sequence[Sequence[DataPattern]
 
 
 def _warn_of_restrictions(node: NodeClient, patterns: Sequence[DataPattern]) -> None:
-    for warning in lifted_warnings(node, _parts_of(patterns)):
-        warn(warning)
+    warn_of_restrictions(node, (delete_request(node.tenant, part) for part in _parts_of(patterns)))
 
 
 def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:

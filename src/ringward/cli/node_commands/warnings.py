@@ -1,6 +1,6 @@
 """Warns of likely mistakes in writes and deletions.
 
-They are a ``%`` or ``*`` that is no wildcard, an end that has passed, and a deletion that widens access.
+They are a ``%`` or ``*`` that is no wildcard, an end that has passed, and a change that lifts a restriction.
 Most warnings need further reads. They are left out if the caller may not read the schema or the data.
 """
 
@@ -18,12 +18,12 @@ from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.proto.ringward.v1.cascade_pb2 import LostRestriction, PlanDeleteResponse
+from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, DeleteRequest
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.schema.grants import grant_types
 from ringward.schema.warnings import is_undeclared_wildcard, new_wildcard_warning, plain_id_warning
 from ringward.sdk.steps import Call
-from ringward.tools.client.change_request import delete_request
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataItem, DataPattern, wildcard_note
 from ringward.tools.client.pages import PAGE_SIZE, read_items, read_schema
@@ -32,7 +32,12 @@ from ringward.tools.transfer.backup.catalog import read_latest_version
 
 _MAX_PROBES = 100  # each is a call, and must not hold up the deletion of thousands of percent-encoded ids
 _MAX_SEARCH_S = 10.0  # a revocation must not wait long for a warning
-_FAULTS_OF_REQUESTS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNAUTHENTICATED)
+_FAULTS_OF_REQUESTS = (
+    grpc.StatusCode.INVALID_ARGUMENT,
+    grpc.StatusCode.NOT_FOUND,
+    grpc.StatusCode.FAILED_PRECONDITION,
+    grpc.StatusCode.UNAUTHENTICATED,
+)
 
 
 def warn_of_wildcards(*filters: object) -> None:
@@ -81,25 +86,25 @@ def written_warnings(node: NodeClient, items: Sequence[DataItem]) -> Iterator[st
             yield from (plain_id_warning(row) for row in rows if not declares_wildcard(schema, row))
 
 
-def lifted_warnings(node: NodeClient, parts: Iterable[Sequence[DataPattern]]) -> Iterator[str]:
-    """Yield a warning for each of the first restrictions that deleting some lists of patterns lifts.
+def warn_of_restrictions(node: NodeClient, requests: Iterable[ApplyRequest | DeleteRequest]) -> None:
+    """Warn of each of the first restrictions that some changes lift.
 
-    Call it before the deletion.
+    Call it before the changes.
     """
     timeout_s = min(node.access.timeout_s, _MAX_SEARCH_S)
-    for patterns in parts:
-        request = delete_request(node.tenant, patterns)
+    for request in requests:
+        method, noun = ("PlanApply", "change") if isinstance(request, ApplyRequest) else ("PlanDelete", "deletion")
         try:
-            plan = node.perform(Call("/ringward.v1.Restrictions/PlanDelete", request, PlanDeleteResponse, timeout_s))
+            plan = node.perform(Call(f"/ringward.v1.Restrictions/{method}", request, PlanDeleteResponse, timeout_s))
         except CallFailed as error:
-            # The deletion itself reports a bad request, and must work on Permify, which lacks this call.
+            # The change itself reports a bad request, and a deletion must work on Permify, which lacks this call.
             if error.code not in _FAULTS_OF_REQUESTS:
-                yield f"cannot tell whether the deletion lifts restrictions: {error}"
+                warn(f"cannot tell whether the {noun} lifts restrictions: {error}")
             return
-        texts = dict.fromkeys(map(restriction_text, plan.restrictions))
-        yield from (f"the deletion can allow more: {text}" for text in texts)
+        for text in dict.fromkeys(map(restriction_text, plan.restrictions)):
+            warn(f"the {noun} can allow more: {text}")
         if plan.is_partial:
-            yield "the deletion may lift further restrictions"
+            warn(f"the {noun} may lift further restrictions")
             return
 
 

@@ -5,7 +5,6 @@ rollout/     write and diff for many tenants
 format.py    format, which needs no node
 types.py     types, which needs no node
 sources.py   reads and compiles the schema that the arguments name
-impact.py    asks the node who gains or loses access
 findings.py  formats changed statements and affected rows
 
 Before a schema is stored, it is compared with the stored data. Rows that it no longer admits are *orphaned*: they stay,

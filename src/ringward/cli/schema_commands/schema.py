@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import chain
 from typing import Any
@@ -12,6 +12,13 @@ import click
 from ringward.api.rest.json_form import to_object
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, long_running
+from ringward.cli.node_commands.impact import (
+    ACCESS_CHANGES,
+    ImpactOptions,
+    impact_options,
+    print_impacts,
+    read_impacts,
+)
 from ringward.cli.node_commands.output import output_option, print_each, print_one
 from ringward.cli.node_commands.warnings import stored_warnings
 from ringward.cli.schema_commands.findings import (
@@ -23,13 +30,6 @@ from ringward.cli.schema_commands.findings import (
     print_changes,
 )
 from ringward.cli.schema_commands.format import format_files
-from ringward.cli.schema_commands.impact import (
-    ACCESS_CHANGES,
-    ImpactOptions,
-    impact_options,
-    print_impacts,
-    read_impacts,
-)
 from ringward.cli.schema_commands.rollout.options import pop_rollout_options, rollout_options
 from ringward.cli.schema_commands.rollout.run import Rollout
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema, schema_argument
@@ -68,7 +68,8 @@ Examples:
   ringward schema write schema/ --all-tenants --fail-on-gain     a folder of .perm files, to every tenant
   ringward schema read > schema.perm
   ringward schema list
-  ringward schema diff schema.perm --fail-on-gain     in the pipeline of a pull request"""
+  ringward schema diff schema.perm --fail-on-gain     in the pipeline of a pull request
+  ringward schema write schema.perm --fail-on-gain --allow-gain document.comment     a new permission"""
 
 
 @click.group(
@@ -125,6 +126,7 @@ def write(
         rollout.run(node, composed)
         return
     compiled = _compile_and_warn(node, composed)
+    options.ensure_known(_draft_and_stored(node, composed, compiled))
     if dry_run:
         if compiled and (first := _first_schema(node)):
             say(f"this would be {first}", is_error=True)
@@ -204,12 +206,22 @@ def diff(node: NodeClient, sources: Sequence[str], version: str, output: str, **
     3 a --fail-on option applies, 4 one of many tenants has a schema that differs from the others'.
     """
     many = pop_rollout_options(more)
+    options = ImpactOptions(**more)
     composed = load_schema(sources)
     if many:
-        Rollout(options=many, impact=ImpactOptions(**more), output=output, dry_run=True).run(node, composed)
+        Rollout(options=many, impact=options, output=output, dry_run=True).run(node, composed)
         return
     compiled = _compile_and_warn(node, composed)
-    _compare(node, composed, compiled, version=version, output=output, options=ImpactOptions(**more))
+    options.ensure_known(_draft_and_stored(node, composed, compiled, version))
+    _compare(node, composed, compiled, version=version, output=output, options=options)
+
+
+def _draft_and_stored(
+    node: NodeClient, composed: ComposedSchema, draft: CompiledSchema | None, version: str = ""
+) -> Iterator[CompiledSchema]:
+    yield compile_or_exit(composed, draft)
+    if version or read_latest_version(node):
+        yield compile_schema(read_text(node, version))
 
 
 def _store(node: NodeClient, composed: ComposedSchema, *, is_valid: bool) -> str:
@@ -362,7 +374,6 @@ def _compare(
     elif impacts:
         say()
         print_impacts(impacts, options)
-    if violations := options.violations(impacts or ()):
-        give_up(*violations, code=ACCESS_CHANGES)
+    options.enforce(impacts)
     if orphans:
         raise click.exceptions.Exit(ORPHANS)

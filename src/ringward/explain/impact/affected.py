@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import chain
 
+from ringward.engine.lookup.equations import EVERYBODY, Place, SubjectIds
 from ringward.engine.plan import Plan
+from ringward.explain.impact.data import TenantSnapshot
 from ringward.explain.impact.name_pairs import NamePairs
 from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.schema.compiled import (
@@ -31,44 +33,72 @@ Its empty name is that of no entity type.
 
 
 class AffectedMembers:
-    """The members that a comparison of two schemas has to examine.
+    """Implements ``SideDifference`` for two schemas over the same data.
 
     A renamed member is listed under its name in the draft. For long schemas this takes a while, so create it on a
     thread.
 
     Attributes:
         members: The members that are defined differently, or depend on one that is.
-        linked: The members that an arrow or a userset of another entity can refer to, affected or not. They
-            have the names of both schemas.
+        linked: With the names of both schemas.
         reported: Every permission, and every affected relation.
-        passes: The names of the affected ones among ``reported``, by subject type and entity type. Plain subject types
-            come first.
     """
 
     def __init__(self, before: Plan, after: Plan, pairs: NamePairs) -> None:
         sides = ((after.schema, pairs.in_draft), (before.schema, pairs.in_stored))
         new_graph = after.reverse
-        graphs = (new_graph, before.reverse)
         new = dict(_definitions(after.schema, NO_TRANSLATION))
         old = dict(_definitions(before.schema, pairs.renamed))
         redefined = pairs.redefined | {one for one in new | old if new.get(one) != old.get(one)}
         # The draft's graph is enough: a member that has lost a dependency is itself redefined.
-        self.members = reachable(redefined, lambda one: new_graph.edges[one] + new_graph.arrows[one])
-        self.linked = {one for graph in graphs for one, edges in graph.edges.items() if any(edge.via for edge in edges)}
+        self.members: Set[MemberKind] = reachable(redefined, lambda one: new_graph.edges[one] + new_graph.arrows[one])
+        self.linked: Set[MemberKind] = {*linked_members(before), *linked_members(after)}
+        self.edited: Set[tuple[str, str]] = frozenset()
         entities = [entity for schema, _ in sides for entity in schema.entities.values()]
         permissions = _in_results(pairs, ((entity.name, name) for entity in entities for name in entity.permissions))
         relations = _in_results(pairs, ((entity.name, name) for entity in entities for name in entity.relations))
-        self.reported = sorted(permissions | (relations & self.members))
+        self.reported: Sequence[MemberKind] = sorted(permissions | (relations & self.members))
         declared = _in_results(pairs, (target for entity in entities for target in chain(*entity.relations.values())))
-        passes: dict[tuple[RelationTarget, str], list[str]] = {}
+        passes: list[tuple[RelationTarget, MemberKind]] = []
         for kind, name in filter(self.members.__contains__, self.reported):
-            targets = (one for schema, names in sides for one in _subject_types(schema, kind, names.name(kind, name)))
-            for target in map(RelationTarget._make, _in_results(pairs, targets)):
-                # Of usersets, compare only the types that some relation can hold.
-                if not target.relation or target in declared:
-                    passes.setdefault((target, kind), []).append(name)
-        order = sorted(passes, key=lambda key: (key[0] == OTHER_SUBJECTS, bool(key[0].relation), key))
-        self.passes = {key: passes[key] for key in order}
+            targets = (one for schema, names in sides for one in subject_types(schema, kind, names.name(kind, name)))
+            found = map(RelationTarget._make, _in_results(pairs, targets))
+            # Of usersets, compare only the types that some relation can hold.
+            passes += [(target, (kind, name)) for target in found if not target.relation or target in declared]
+        self.passes = in_pass_order(passes)
+
+    async def find_entities(self, data: TenantSnapshot) -> None:
+        """See SideDifference; a definition applies to all entities."""
+
+    def sources(self) -> None:
+        """See SideDifference."""
+
+    def entity_ids(self, members: Sequence[MemberKind]) -> None:
+        """See SideDifference."""
+
+    def differs(self, place: Place) -> bool:
+        """See SideDifference."""
+        return (place[0], place[2]) in self.members
+
+    def subjects(self, member: MemberKind, target: RelationTarget, *, gaining: bool) -> SubjectIds:  # noqa: ARG002
+        """See SideDifference."""
+        return EVERYBODY
+
+
+def linked_members(plan: Plan) -> Set[MemberKind]:
+    """Return the members that an arrow or a userset of another entity can refer to."""
+    return {one for one, edges in plan.reverse.edges.items() if any(edge.via for edge in edges)}
+
+
+def in_pass_order(
+    compared: Iterable[tuple[RelationTarget, MemberKind]],
+) -> Mapping[tuple[RelationTarget, str], Sequence[str]]:
+    """Return ``SideDifference.passes`` for pairs of a subject type and a member."""
+    passes: dict[tuple[RelationTarget, str], list[str]] = {}
+    for target, (kind, name) in compared:
+        passes.setdefault((target, kind), []).append(name)
+    order = sorted(passes, key=lambda key: (key[0] == OTHER_SUBJECTS, bool(key[0].relation), key))
+    return {key: passes[key] for key in order}
 
 
 def _in_results(pairs: NamePairs, members: Iterable[MemberKind]) -> set[MemberKind]:
@@ -117,7 +147,8 @@ def _call_form(rule: Rule, arguments: Mapping[str, str]) -> Hashable:
     return with_aliases(rule.body, renamed), parameters, frozenset(arguments.values())
 
 
-def _subject_types(schema: CompiledSchema, entity_type: str, name: str) -> Iterator[RelationTarget]:
+def subject_types(schema: CompiledSchema, entity_type: str, name: str) -> Iterator[RelationTarget]:
+    """Yield the types of subject that can have a member."""
     if reach := schema.reach.get((entity_type, name)):
         yield from reach.targets
     entity = schema.entities.get(entity_type)

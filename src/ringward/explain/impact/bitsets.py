@@ -29,7 +29,7 @@ class SubjectBits:
     @property
     def algebra(self) -> SetAlgebra[int]:
         """The operations for the solver."""
-        return SetAlgebra(self._convert, _union, _intersection, invert)
+        return SetAlgebra(self.convert, _union, _intersection, invert)
 
     @property
     def set_bytes(self) -> int:
@@ -62,8 +62,14 @@ class SubjectBits:
             yield self._ids[lowest.bit_length() - 1]
             bits ^= lowest
 
-    def _convert(self, subjects: SubjectIds) -> int:
-        bits = self.of(subjects.ids)
+    def all_ids(self, bits: int) -> set[str]:
+        """Return the subjects of a finite set. For a large set, that is much quicker than exhausting ``ids``."""
+        return {one for one, bit in zip(self._ids, reversed(f"{bits:b}"), strict=False) if bit == "1"}
+
+    def convert(self, subjects: SubjectIds) -> int:
+        """Return a set that may be infinite, otherwise as ``of``."""
+        # Examples follow the order of the bits, which must not depend on hashes.
+        bits = self.of(sorted(subjects.ids))
         return ~bits if subjects.is_complement else bits
 
 

@@ -1,4 +1,4 @@
-"""Describes the impact of a draft on one permission in words, for the command line and the console."""
+"""Describes the impact of a draft or a change of data on one permission in words, for commands and clients."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ _WORDS = {  # the verdict, and the verb for several subjects and for one
 }
 
 
-def summary_of(impact: pb.PermissionImpact, *, is_new: bool, is_removed: bool) -> list[str]:
+def summary_of(impact: pb.PermissionImpact, *, is_new: bool = False, is_removed: bool = False) -> list[str]:
     """Return lines such as ``widens: 3 users gain it on 2 documents, such as eve on document:plan``.
 
     Usersets and "any subject" get a line only if no plain type of subject changes in the same way.
     """
     lines = []
-    for _, of_kind in groupby(impact.changes, lambda change: change.kind):
+    for _, of_kind in groupby(impact.changes, lambda change: (change.kind, change.as_of.seconds)):
         changes = list(of_kind)
         plain = [change for change in changes if change.subject_type and "#" not in change.subject_type]
         lines += [_sentence(impact, change) for change in plain or changes]
@@ -58,7 +58,8 @@ def _sentence(impact: pb.PermissionImpact, change: pb.AccessChange) -> str:
     entity = f"{kind}:{example.entity_id}" if example.entity_id else ""
     named = " on ".join(filter(None, (example.subject_id, entity)))
     such_as = f", such as {named}" if named else ""
-    text = f"{verdict}: {who} it on {' and '.join(places)}{such_as}"
+    when = f" as of {change.as_of.ToJsonString()}" if change.HasField("as_of") else ""
+    text = f"{verdict}: {who} it on {' and '.join(places)}{when}{such_as}"
     return f"{text}; these checks need context data, or fail" if verdict == "unknown" else text
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
+from ringward.cli.node_commands.impact import ImpactOptions, print_impacts
 from ringward.cli.schema_commands.findings import changes_value, copied_value, findings_value, print_changes
-from ringward.cli.schema_commands.impact import ImpactOptions, print_impacts
 from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, compile_cached
 from ringward.cli.terminal import say, say_line
 from ringward.schema.compiled import CompiledSchema

@@ -6,26 +6,34 @@ It keeps no state of its own, so any later run finishes an interrupted one.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cache
+from itertools import chain
 from threading import Event
 from time import monotonic
 
 import grpc
 
 from ringward.cli.node_commands.command import FAILED
+from ringward.cli.node_commands.impact import ACCESS_CHANGES, ImpactOptions
 from ringward.cli.node_commands.output import print_one
 from ringward.cli.progress import progress_bar
 from ringward.cli.schema_commands.findings import ORPHANS, needed_flags
-from ringward.cli.schema_commands.impact import ACCESS_CHANGES, ImpactOptions
 from ringward.cli.schema_commands.rollout import report
 from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, CommonSchemas, late_rollbacks
 from ringward.cli.schema_commands.rollout.options import RolloutOptions
 from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
-from ringward.cli.schema_commands.rollout.tenants import UNUSABLE_SCHEMA, SchemaStatus, TenantRollout, fingerprint
+from ringward.cli.schema_commands.rollout.tenants import (
+    UNUSABLE_SCHEMA,
+    SchemaStatus,
+    TenantRollout,
+    compile_cached,
+    fingerprint,
+)
 from ringward.cli.schema_commands.sources import compile_or_exit, load_schema
 from ringward.cli.terminal import console, give_up, say, warn
 from ringward.schema.compiled import CompiledSchema
@@ -61,6 +69,7 @@ class Rollout:
         for warning in composed.warnings(draft):
             warn(str(warning))
         tenants = self._plan(node, draft)
+        self.impact.ensure_known(chain([draft], _stored_schemas(tenants)))
         different = [one for one in tenants if one.status is SchemaStatus.DIFFERENT]
         left_out = set() if self.options.overwrite_different else {one.id for one in different}
         pending = [one for one in tenants if one.status is not SchemaStatus.CURRENT and one.id not in left_out]
@@ -182,6 +191,12 @@ class Rollout:
             raise
         say(f"written: {sum(one.is_written for one in tenants)} of {len(tenants)}", is_error=self.output != "text")
         _require_success(tenants, "once that is fixed, run the command again to finish")
+
+
+def _stored_schemas(tenants: Tenants) -> Iterator[CompiledSchema]:
+    for text in {one.text for one in tenants if one.history}:
+        with suppress(*UNUSABLE_SCHEMA):
+            yield compile_cached(text)
 
 
 def _skipped_majority(tenants: Tenants) -> Tenants:

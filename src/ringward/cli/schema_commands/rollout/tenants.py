@@ -15,8 +15,8 @@ from hashlib import sha256
 import grpc
 
 from ringward.api.convert_schema import schema_to_proto
+from ringward.cli.node_commands.impact import REFUSALS, ImpactOptions, comparison_of, failure_message
 from ringward.cli.node_commands.warnings import stored_warnings
-from ringward.cli.schema_commands.impact import REFUSALS, ImpactOptions, comparison_of, failure_message
 from ringward.cli.schema_commands.rollout.common_schemas import SchemaHistory
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact

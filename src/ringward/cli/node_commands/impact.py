@@ -1,8 +1,8 @@
-"""Asks a node who gains and who loses access under a new schema, and prints that for ``schema diff`` and ``write``."""
+"""Asks a node who gains and who loses access under a new schema, and prints that, also for a change of data."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,14 +13,16 @@ from ringward.cli.node_commands.command import FAILED, read_duration
 from ringward.cli.progress import progress_bar
 from ringward.cli.terminal import give_up, say_line, warn
 from ringward.explain.impact.summary import example_text
+from ringward.model.suggestions import closest_name
 from ringward.proto.ringward.v1 import insight_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
 from ringward.tools.client.connection import CallFailed, NodeClient
 
 ACCESS_CHANGES = 3
 """The exit code of --fail-on-gain and --fail-on-loss."""
 
 REFUSALS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.UNIMPLEMENTED)
-"""The codes of a node that will not compare schemas for this caller, and of Permify, which cannot."""
+"""The codes of a node that will not compare access for this caller, and of Permify, which cannot."""
 
 _MAX_TIME_LIMIT_S = 3600
 _STYLES = {"widens": "red", "narrows": "yellow", "unknown": "yellow"}
@@ -31,33 +33,75 @@ class ImpactOptions:
     """The values of the options that ``impact_options`` adds.
 
     Attributes:
+        allow_gain: The permissions, as ``type.name``, whose gains --fail-on-gain accepts.
         time_limit: For comparing access, in seconds.
         examples: How many subjects to list for each change; None to list none.
     """
 
     fail_on_gain: bool
+    allow_gain: Sequence[str]
     fail_on_loss: bool
     time_limit: float
     examples: int | None
+
+    def __post_init__(self) -> None:
+        # Without the flag nothing is refused, although the option reads as if all other gains were.
+        if self.allow_gain and not self.fail_on_gain:
+            raise click.UsageError("--allow-gain makes an exception to --fail-on-gain, so it needs that option")
+
+    @property
+    def time_limit_ms(self) -> int:
+        """The time limit for a request."""
+        return max(1, round(self.time_limit * 1000))
 
     @property
     def may_fail(self) -> bool:
         """Whether the exit code depends on the comparison."""
         return self.fail_on_gain or self.fail_on_loss
 
+    def ensure_known(self, schemas: Iterable[CompiledSchema]) -> None:
+        """End the command if --allow-gain names a permission or relation that none of the schemas has.
+
+        It takes only as many schemas as it needs.
+        """
+        if not self.allow_gain:
+            return
+        known: set[str] = set()
+        for schema in schemas:
+            for kind, entity in schema.entities.items():
+                known.update(f"{kind}.{name}" for name in (*entity.permissions, *entity.relations))
+            if known.issuperset(self.allow_gain):
+                return
+        name = next(one for one in self.allow_gain if one not in known)
+        similar = closest_name(name, sorted(known))
+        hint = f"did you mean {similar!r}?" if similar else "expected TYPE.PERMISSION, such as document.comment"
+        raise click.UsageError(f"--allow-gain: the schema has no permission {name!r}; {hint}")
+
     def violations(self, impacts: Sequence[pb.PermissionImpact]) -> list[str]:
         """Return a line for each of --fail-on-gain and --fail-on-loss that the results violate."""
+        widened = (_name(one) for one in impacts if one.may_widen and self.fail_on_gain)
         names = {
-            "gain": [_name(one) for one in impacts if one.may_widen and self.fail_on_gain],
+            "gain": [name for name in widened if name not in self.allow_gain],
             "lose": [_name(one) for one in impacts if one.may_narrow and self.fail_on_loss],
         }
         return [f"someone {verb}s or may {verb} {', '.join(found)}" for verb, found in names.items() if found]
+
+    def enforce(self, impacts: Sequence[pb.PermissionImpact] | None) -> None:
+        """End the command if the results violate --fail-on-gain or --fail-on-loss."""
+        if violations := self.violations(impacts or ()):
+            give_up(*violations, code=ACCESS_CHANGES)
 
 
 def impact_options[F: Callable[..., Any]](command: F) -> F:
     """Give a command the options of ``ImpactOptions``."""
     options = (
         click.option("--fail-on-gain", is_flag=True, help="Exit with 3 if anyone gains access, or may."),
+        click.option(
+            "--allow-gain",
+            multiple=True,
+            metavar="TYPE.PERMISSION",
+            help="With --fail-on-gain, accept the gains of this permission; may be repeated.",
+        ),
         click.option("--fail-on-loss", is_flag=True, help="Exit with 3 if anyone loses access, or may."),
         click.option(
             "--time-limit",
@@ -90,7 +134,7 @@ def comparison_of(
         tenant_id=node.tenant,
         schema=text,
         schema_version=version,
-        time_limit_ms=max(1, round(options.time_limit * 1000)),
+        time_limit_ms=options.time_limit_ms,
         examples=options.examples,
     )
     return node.stream("/ringward.v1.Insight/CompareSchema", request, pb.CompareSchemaResponse)

@@ -1,0 +1,168 @@
+"""Presents the stored rows as they would be after a change of data."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from ringward.model.attributes import AttributeValue, EntityAttribute
+from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import RelationTuple, SubjectRef
+from ringward.model.turns import in_slices
+from ringward.storage.edits import RowEdits
+from ringward.storage.reads import (
+    EntitiesHolding,
+    EntityRead,
+    Facts,
+    GraphReader,
+    IdRange,
+    KnownEntities,
+    Listing,
+    SubjectsHeld,
+    Wanted,
+    WithAttribute,
+)
+
+_ROWS_PER_SLICE = 500
+
+
+@dataclass(slots=True)
+class RowDifference:
+    """The rows in which two states of a tenant differ.
+
+    Attributes:
+        values: The new value of each attribute that differs; None if it is deleted.
+        entities: The type and id of each entity that has any of these rows.
+    """
+
+    added: list[RelationTuple] = field(default_factory=list)
+    removed: set[RelationTuple] = field(default_factory=set)
+    values: dict[EntityAttribute, AttributeValue | None] = field(default_factory=dict)
+    entities: set[tuple[str, str]] = field(default_factory=set)
+
+    @classmethod
+    async def at(cls, edits: RowEdits, time: int) -> RowDifference:
+        """Return how the rows with a change differ from those without it, at a Unix time."""
+        found = cls()
+        async for rows in in_slices(list(edits.tuples), _ROWS_PER_SLICE):
+            for row in rows:
+                before, after = edits.tuples[row].holds_at(time)
+                if before != after:
+                    (found.added.append if after else found.removed.add)(row)
+                    found.entities.add(row[:2])
+        async for keys in in_slices(list(edits.attributes), _ROWS_PER_SLICE):
+            for key in keys:
+                old, new = edits.attributes[key]
+                if old != new:
+                    found.values[key] = new
+                    found.entities.add(key[:2])
+        return found
+
+
+class EditedRowsReader:
+    """Implements ``GraphReader`` for a check and for ``BatchLookup``, by applying a difference to what it reads.
+
+    Facts and ``SubjectsHeld`` are exact. Other listings may keep ids whose rows are removed: they only name candidates.
+    What is computed from these rows holds for no stored state, and must stay out of the node's caches.
+    """
+
+    def __init__(self, reader: GraphReader, difference: RowDifference) -> None:
+        self._reader = reader
+        self._difference = difference
+        self._added: dict[tuple[str, str, str], list[SubjectRef]] = defaultdict(list)
+        for row in difference.added:
+            self._added[row[:3]].append(row.subject)
+        self._whole: dict[Wanted, Wanted] = {}
+
+    async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
+        """See GraphReader."""
+        edited = self._difference.entities
+        whole = [self._whole_read(read) if read[:2] in edited else read for read in reads]
+        found = zip(reads, await self._reader.read(tenant, snapshot, whole), strict=True)
+        return [self._edited_facts(read, facts) if read[:2] in edited else facts for read, facts in found]
+
+    async def list_ids(
+        self, tenant: str, snapshot: Snapshot, listings: Sequence[Listing], *, beyond: str, about: int
+    ) -> Sequence[IdRange]:
+        """See GraphReader."""
+        ranges = await self._reader.list_ids(tenant, snapshot, listings, beyond=beyond, about=about)
+        found = []
+        for listing, stored in zip(listings, ranges, strict=True):
+            edited = self._edited_range(listing, stored, beyond)
+            # A range must have an id if any is left.
+            while not edited.ids and (start := edited.through) is not None:
+                (further,) = await self._reader.list_ids(tenant, snapshot, [listing], beyond=start, about=about)
+                edited = self._edited_range(listing, further, start)
+            found.append(edited)
+        return found
+
+    def _whole_read(self, read: EntityRead) -> EntityRead:
+        """Return a read that cuts no list, since a cut list would look complete once rows are removed from it."""
+        if not read.wanted.is_partial:
+            return read
+        # Stores cache their statements by the identity of a selection.
+        if read.wanted not in self._whole:
+            self._whole[read.wanted] = replace(read.wanted, is_partial=False)
+        return read._replace(wanted=self._whole[read.wanted])
+
+    def _edited_facts(self, read: EntityRead, facts: Facts) -> Facts:
+        entity = read[:2]
+        wanted = read.wanted
+
+        def subjects(relation: str, stored: Iterable[SubjectRef]) -> list[SubjectRef]:
+            kept = (one for one in stored if (*entity, relation, *one) not in self._difference.removed)
+            found = {*kept, *self._added.get((*entity, relation), ())}
+            return sorted(found, key=lambda one: (one.relation, one.type, one.id))
+
+        memberships = {
+            name
+            for name in wanted.memberships
+            if read.subject in subjects(name, [read.subject] if name in facts.memberships else ())
+        }
+        usersets = {
+            name: [one for one in subjects(name, facts.usersets.get(name, ())) if one.relation]
+            for name in wanted.usersets
+        }
+        every = {name: subjects(name, facts.subjects.get(name, ())) for name in wanted.subjects}
+        values = {
+            name: self._difference.values.get(EntityAttribute(*entity, name), facts.attributes.get(name))
+            for name in wanted.attributes
+        }
+        attributes = {name: value for name, value in values.items() if value is not None}
+        return Facts(memberships, _without_empty(usersets), _without_empty(every), attributes)
+
+    def _edited_range(self, listing: Listing, stored: IdRange, beyond: str) -> IdRange:
+        ids = stored.ids
+        if isinstance(listing, SubjectsHeld):
+            if (listing.entity_type, listing.entity_id) not in self._difference.entities:
+                return stored
+            start = (listing.entity_type, listing.entity_id, listing.relation, listing.subject_type)
+            ids = [one for one in ids if (*start, one, listing.subject_relation) not in self._difference.removed]
+        added = sorted(self._added_ids(listing))
+        end = len(added) if stored.through is None else bisect_right(added, stored.through)
+        return IdRange(sorted({*ids, *added[bisect_right(added, beyond) : end]}), stored.through)
+
+    def _added_ids(self, listing: Listing) -> Iterator[str]:
+        rows = self._difference.added
+        values = self._difference.values
+        match listing:
+            case SubjectsHeld(kind, entity_id, relation, subject_type, subject_relation):
+                subjects = self._added.get((kind, entity_id, relation), ())
+                yield from (one.id for one in subjects if (one.type, one.relation) == (subject_type, subject_relation))
+            case EntitiesHolding(kind, relation, subject_type, subject_relation, subject_ids):
+                held = {(kind, relation, subject_type, one, subject_relation) for one in subject_ids}
+                yield from (row.entity_id for row in rows if (row.entity_type, *row[2:]) in held)
+            case KnownEntities(kind):
+                yield from (row.entity_id for row in rows if row.entity_type == kind)
+                yield from (row.subject_id for row in rows if row.subject_type == kind)
+                yield from (key.entity_id for key, value in values.items() if value and key.entity_type == kind)
+            case WithAttribute(kind, name):
+                yield from (key.entity_id for key in values if (key.entity_type, key.name) == (kind, name))
+            case _:
+                raise TypeError(f"a comparison does not list {listing}")
+
+
+def _without_empty(lists: Mapping[str, Sequence[SubjectRef]]) -> Mapping[str, Sequence[SubjectRef]]:
+    return {name: subjects for name, subjects in lists.items() if subjects}

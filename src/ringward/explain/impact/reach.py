@@ -1,0 +1,202 @@
+"""Finds the places and subjects that a change of data can affect, by following the schema in reverse from its rows.
+
+The stored links are enough to follow. A link that the change adds is one of its rows, where the search starts anyway.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+
+from ringward.engine.lookup.equations import EVERYBODY, NOBODY, OWN_ENTITY, Place, SubjectIds, union
+from ringward.engine.plan import Plan
+from ringward.explain.impact.affected import in_pass_order, linked_members, subject_types
+from ringward.explain.impact.data import TenantSnapshot
+from ringward.explain.impact.edited_rows import RowDifference
+from ringward.model.errors import LimitExceeded
+from ringward.model.tuples import WILDCARD
+from ringward.model.turns import in_slices
+from ringward.schema.compiled import RelationTarget
+from ringward.schema.dependencies import Edge, MemberKind, reachable
+from ringward.storage.reads import EntitiesHolding
+
+MAX_REACHED = 1_000_000
+"""How many entities are followed for one relation or permission."""
+
+_MAX_NAMED_SUBJECTS = 10_000  # a change that names more counts as affecting everybody
+_IDS_PER_LISTING = 200
+_ROWS_PER_SLICE = 200
+
+_Flow = tuple[MemberKind, bool]
+"""A member, and True for its gains or False for its losses."""
+
+
+class ReachedPlaces:
+    """Implements ``SideDifference`` for two states of the data under one schema. Create it with ``of``."""
+
+    def __init__(self, plan: Plan, edited: Set[tuple[str, str]]) -> None:
+        self.edited = edited
+        self.members: Set[MemberKind] = set()
+        self.linked = plan.derived(linked_members)
+        self.reported = plan.derived(previewed_members)
+        self.passes: Mapping[tuple[RelationTarget, str], Sequence[str]] = {}
+        self._plan = plan
+        self._starts: dict[MemberKind, set[str]] = defaultdict(set)
+        self._reached: dict[MemberKind, set[str]] = defaultdict(set)
+        self._everywhere: Set[MemberKind] = set()
+        # Subjects are written as ``type:id``. None stands for everybody.
+        self._named: dict[_Flow, set[str] | None] = {}
+        self._subjects: Mapping[_Flow, SubjectIds] = {}
+
+    @classmethod
+    async def of(cls, plan: Plan, rows: RowDifference) -> ReachedPlaces:
+        """Return what the schema alone tells about some changed rows."""
+        found = cls(plan, rows.entities)
+        await found._start_at(rows)
+        found.members = reachable(found._starts, found._edges_of)
+        found._subjects = found._spread(has_entities=False)
+        found.passes = in_pass_order(found._passes())
+        return found
+
+    async def find_entities(self, data: TenantSnapshot) -> None:
+        """See SideDifference."""
+        anywhere = (edge.kind for member in self.members for edge in self._edges_of(member) if edge.is_everywhere)
+        self._everywhere = reachable(anywhere, self._edges_of)
+        waiting = {member: set(ids) for member, ids in self._starts.items()}
+        while waiting:
+            # The oldest first, so that the entities of one level are listed together.
+            member = next(iter(waiting))
+            new = waiting.pop(member) - self._reached[member]
+            self._reached[member] |= new
+            if len(self._reached[member]) > MAX_REACHED:
+                raise LimitExceeded(f"the change reaches more than {MAX_REACHED} entities of a type")
+            for edge in self._edges_of(member) if new else ():
+                if edge.kind not in self._everywhere:
+                    ids = await _holders(data, edge, member[0], new) if edge.via else new
+                    waiting.setdefault(edge.kind, set()).update(ids)
+        self._subjects = self._spread(has_entities=True)
+
+    def sources(self) -> Iterable[Place] | None:
+        """See SideDifference."""
+        # An attribute is no set of subjects, and a rule may read it.
+        if any(name in self._plan.schema.entities[kind].attributes for kind, name in self._starts):
+            return None
+        return ((kind, one, name) for (kind, name), ids in self._starts.items() for one in ids)
+
+    def entity_ids(self, members: Sequence[MemberKind]) -> Set[str] | None:
+        """See SideDifference."""
+        if self._everywhere.isdisjoint(members):
+            return set[str]().union(*(self._reached[member] for member in members))
+        return None
+
+    def differs(self, place: Place) -> bool:
+        """See SideDifference."""
+        kind, entity_id, name = place
+        if (kind, name) not in self.members:
+            return False
+        return entity_id == OWN_ENTITY or (kind, name) in self._everywhere or entity_id in self._reached[kind, name]
+
+    def subjects(self, member: MemberKind, target: RelationTarget, *, gaining: bool) -> SubjectIds:
+        """See SideDifference."""
+        found = self._subjects.get((member, gaining), NOBODY)
+        if found.is_complement:
+            return EVERYBODY
+        prefix = f"{target.type}:"
+        ids = () if target.relation else (one.removeprefix(prefix) for one in found.ids if one.startswith(prefix))
+        return SubjectIds(frozenset(ids))
+
+    async def _start_at(self, rows: RowDifference) -> None:
+        arrows = self._plan.reverse.arrows
+        for tuples, is_added in ((rows.added, True), (list(rows.removed), False)):
+            async for some in in_slices(tuples, _ROWS_PER_SLICE):
+                for row in some:
+                    member = (row.entity_type, row.relation)
+                    is_set = row.subject_relation or row.subject_id == WILDCARD
+                    self._start((member, is_added), row.entity_id, None if is_set else str(row.subject_entity))
+                    # The row may also be a link, such as a parent. What arrows find over it changes for everybody.
+                    for edge in arrows.get(member, ()):
+                        self._start((edge.kind, is_added != edge.negates), row.entity_id, None)
+        async for keys in in_slices(list(rows.values), _ROWS_PER_SLICE):
+            for key in keys:
+                # A rule has edges of both directions, so only the direction of a boolean matters.
+                value = rows.values[key]
+                is_true = value is not None and value.value is True
+                self._start(((key.entity_type, key.name), is_true), key.entity_id, None)
+
+    def _start(self, flow: _Flow, entity_id: str, subject: str | None) -> None:
+        kind, name = flow[0]
+        definition = self._plan.schema.entities.get(kind)
+        # Orphaned rows count for nothing, and neither do the twins under the other name of a rename.
+        if definition is None or not definition.has_member(name):
+            return
+        self._starts[kind, name].add(entity_id)
+        named = self._named.setdefault(flow, set())
+        if named is None or subject is None or len(named) >= _MAX_NAMED_SUBJECTS:
+            self._named[flow] = None
+        else:
+            named.add(subject)
+
+    def _spread(self, *, has_entities: bool) -> Mapping[_Flow, SubjectIds]:
+        """Return who may gain and who may lose each member.
+
+        Args:
+            has_entities: Whether the entities have been found. ``@user.name`` then affects only those users.
+        """
+        found = {flow: EVERYBODY if ids is None else SubjectIds(frozenset(ids)) for flow, ids in self._named.items()}
+        waiting = list(found)
+        while waiting:
+            member, gaining = waiting.pop()
+            for edge in self._edges_of(member):
+                subjects = found[member, gaining]
+                is_listed = has_entities and member not in self._everywhere
+                if edge.is_everywhere and is_listed and len(self._reached[member]) <= _MAX_NAMED_SUBJECTS:
+                    own = {f"{member[0]}:{one}" for one in self._reached[member]}
+                    subjects = SubjectIds(frozenset(subjects.among(own)))
+                flow = (edge.kind, gaining != edge.negates)
+                joined = union([found.get(flow, NOBODY), subjects])
+                if joined != found.get(flow):
+                    found[flow] = joined
+                    waiting.append(flow)
+        return found
+
+    def _passes(self) -> Iterator[tuple[RelationTarget, MemberKind]]:
+        declared = self._plan.derived(_declared_targets)
+        for member in filter(self.members.__contains__, self.reported):
+            for target in dict.fromkeys(subject_types(self._plan.schema, *member)):
+                is_affected = any(self.subjects(member, target, gaining=each) != NOBODY for each in (True, False))
+                if is_affected and (not target.relation or target in declared):
+                    yield target, member
+
+    def _edges_of(self, member: MemberKind) -> Sequence[Edge]:
+        return self._plan.reverse.edges.get(member, ())
+
+
+def previewed_members(plan: Plan) -> Sequence[MemberKind]:
+    """Return the permissions, and the relations that no permission uses, which exist to be checked themselves.
+
+    Any other relation is an input. If it counted, every new ban and every new parent would be a gain.
+    """
+    reverse = plan.reverse
+    entities = plan.schema.entities.values()
+    permissions = {(entity.name, name) for entity in entities for name in entity.permissions}
+    relations = {(entity.name, name) for entity in entities for name in entity.relations}
+    unused = (one for one in relations if not (reverse.arrows.get(one) or reverse.permissions_using(one)))
+    return sorted(permissions.union(unused))
+
+
+def _declared_targets(plan: Plan) -> Set[RelationTarget]:
+    return {one for entity in plan.schema.entities.values() for targets in entity.relations.values() for one in targets}
+
+
+async def _holders(data: TenantSnapshot, edge: Edge, subject_type: str, subject_ids: Set[str]) -> set[str]:
+    """Return the ids of the entities to which an edge leads over stored links."""
+    assert edge.via
+    relation, subject_relation = edge.via
+    found: set[str] = set()
+    async for ids in in_slices(list(subject_ids), _IDS_PER_LISTING):
+        listing = EntitiesHolding(edge.kind[0], relation, subject_type, subject_relation, sorted(ids))
+        async for page in data.pages(listing):
+            found.update(page)
+            if len(found) > MAX_REACHED:
+                return found
+    return found
