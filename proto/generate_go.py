@@ -61,7 +61,7 @@ _UNUSED_FIELDS = {"arguments", "scope"}
 _ONLY_FIELDS = {
     "ExplainRequest": {"tenant_id", "metadata", "entity", "permission", "subject", "context"},
     "ExplainResponse": {"can", "sentence", "text", "evidence"},
-    "Evidence": {"tuple", "attribute"},
+    "Evidence": {"tuple", "attribute", "until"},
 }
 
 

@@ -27,6 +27,7 @@ from ringward.model.conditions import Condition
 from ringward.model.expand import ExpandRequest, Expansion
 from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
 from ringward.model.snapshot import encode_snap_token
+from ringward.schema.admission import admit_subject_type
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,9 +140,10 @@ class Lookups:
     ) -> tuple[SubjectList, Lookup]:
         """Return the list of the allowed subjects or of the exceptions, and the lookup of its ids.
 
-        Raises as ``subjects``.
+        Raises as ``subjects``, and NotFound for a type of subjects that the schema lacks.
         """
         request = await self._fitter.fit(request, at)
+        admit_subject_type(at.plan.schema, request.subject_type, request.subject_relation)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(

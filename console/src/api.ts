@@ -22,6 +22,7 @@ export const Status = {
   notFound: 5,
   forbidden: 7,
   exhausted: 8,
+  refused: 9,
   notServed: 12,
   unavailable: 14,
   noKey: 16,
@@ -80,6 +81,12 @@ export function collect<T>(path: string, body: object, signal: AbortSignal): Pro
     for await (const results of stream<T>(path, body, limited)) parts.push(results);
     return parts.flat();
   });
+}
+
+/** Where commands reach the node that serves the console. */
+export async function grpcListener(signal: AbortSignal): Promise<{ port: number; tls: boolean }> {
+  const response = await fetch("console/grpc.json", { signal }).catch(unreachable);
+  return response.ok ? response.json() : unreachable();
 }
 
 /** Returns a function that gives the milliseconds since now. */

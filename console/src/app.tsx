@@ -80,12 +80,15 @@ function App() {
       <main>
         <h1 class="unseen">{title}</h1>
         {needsKey ? (
-          <SignIn />
+          <SignIn error={tenants.error} />
         ) : View === Playground ? (
           <Playground />
         ) : View === Cluster ? (
           // It must not wait for the list of tenants, which needs a database that answers.
           <Cluster {...route} tenant={tenant} />
+        ) : tenants.error && tenant ? (
+          // The list is read only once, and its failure must not outlast an outage.
+          <View key={tenant} {...route} tenant={tenant} />
         ) : (
           <Await loaded={tenants}>
             {({ patterns }) =>

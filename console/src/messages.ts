@@ -6,6 +6,9 @@ export const DENIED = "CHECK_RESULT_DENIED";
 /** The caller in the history when a start or an end is reached. */
 export const SCHEDULE = "(schedule)";
 
+/** The caller in the history of the rows that a rename copies or drops. */
+export const RENAME = "(rename)";
+
 export interface Ref {
   type: string;
   id: string;
@@ -22,6 +25,7 @@ export interface Author {
   request_id: string;
   reason: string;
   bundle: string;
+  undo: boolean;
 }
 
 export interface Decision {
@@ -56,6 +60,9 @@ export interface HistoryEntry extends Fact {
   author: Author | null;
   starts_at: string | null;
   ends_at: string | null;
+  /** The fact under its present names, if a rename has changed them. */
+  renamed_tuple?: Fact["tuple"];
+  renamed_attribute?: Fact["attribute"];
 }
 
 /** The state that a question about the past was answered at. */
@@ -82,9 +89,8 @@ export interface Evidence extends Fact {
   lifts: string[];
 }
 
-export interface Event {
+export interface Event extends Fact {
   kind: string;
-  tuple: NonNullable<Fact["tuple"]>;
   time: string;
   author: Author | null;
   until: string | null;
@@ -95,6 +101,8 @@ export interface Change extends Fact {
   replaces_start: string | null;
   ends_at: string | null;
   missing: boolean;
+  /** The attribute with its present value. */
+  replaces?: Fact["attribute"];
 }
 
 export interface ChangeSet {

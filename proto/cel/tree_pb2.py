@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x0e\x63\x65l/tree.proto\x12\x0cringward.cel\"\x1b\n\x0b\x43heckedExpr\x12\x0c\n\x04\x65xpr\x18\x04 \x01(\x0c\"\xc8\x02\n\x04\x45xpr\x12*\n\x08\x63onstant\x18\x03 \x01(\x0b\x32\x16.ringward.cel.ConstantH\x00\x12$\n\x05ident\x18\x04 \x01(\x0b\x32\x13.ringward.cel.IdentH\x00\x12&\n\x06select\x18\x05 \x01(\x0b\x32\x14.ringward.cel.SelectH\x00\x12\"\n\x04\x63\x61ll\x18\x06 \x01(\x0b\x32\x12.ringward.cel.CallH\x00\x12/\n\x0b\x63reate_list\x18\x07 \x01(\x0b\x32\x18.ringward.cel.CreateListH\x00\x12\x33\n\rcreate_struct\x18\x08 \x01(\x0b\x32\x1a.ringward.cel.CreateStructH\x00\x12\x34\n\rcomprehension\x18\t \x01(\x0b\x32\x1b.ringward.cel.ComprehensionH\x00\x42\x06\n\x04kind\"\x88\x01\n\x08\x43onstant\x12\x15\n\x0bint64_value\x18\x03 \x01(\x03H\x00\x12\x16\n\x0cuint64_value\x18\x04 \x01(\x04H\x00\x12\x16\n\x0c\x64ouble_value\x18\x05 \x01(\x01H\x00\x12\x16\n\x0cstring_value\x18\x06 \x01(\x0cH\x00\x12\x15\n\x0b\x62ytes_value\x18\x07 \x01(\x0cH\x00\x42\x06\n\x04kind\"\x15\n\x05Ident\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x06Select\x12\x0f\n\x07operand\x18\x01 \x01(\x0c\x12\r\n\x05\x66ield\x18\x02 \x01(\t\"6\n\x04\x43\x61ll\x12\x0e\n\x06target\x18\x01 \x01(\x0c\x12\x10\n\x08\x66unction\x18\x02 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x03 \x03(\x0c\"\x1e\n\nCreateList\x12\x10\n\x08\x65lements\x18\x01 \x03(\x0c\"j\n\x0c\x43reateStruct\x12\x31\n\x07\x65ntries\x18\x02 \x03(\x0b\x32 .ringward.cel.CreateStruct.Entry\x1a\'\n\x05\x45ntry\x12\x0f\n\x07map_key\x18\x03 \x01(\x0c\x12\r\n\x05value\x18\x04 \x01(\x0c\"\x95\x01\n\rComprehension\x12\x10\n\x08iter_var\x18\x01 \x01(\t\x12\x12\n\niter_range\x18\x02 \x01(\x0c\x12\x10\n\x08\x61\x63\x63u_var\x18\x03 \x01(\t\x12\x11\n\taccu_init\x18\x04 \x01(\x0c\x12\x16\n\x0eloop_condition\x18\x05 \x01(\x0c\x12\x11\n\tloop_step\x18\x06 \x01(\x0c\x12\x0e\n\x06result\x18\x07 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x0e\x63\x65l/tree.proto\x12\x0cringward.cel\"\x1b\n\x0b\x43heckedExpr\x12\x0c\n\x04\x65xpr\x18\x04 \x01(\x0c\"\xc8\x02\n\x04\x45xpr\x12*\n\x08\x63onstant\x18\x03 \x01(\x0b\x32\x16.ringward.cel.ConstantH\x00\x12$\n\x05ident\x18\x04 \x01(\x0b\x32\x13.ringward.cel.IdentH\x00\x12&\n\x06select\x18\x05 \x01(\x0b\x32\x14.ringward.cel.SelectH\x00\x12\"\n\x04\x63\x61ll\x18\x06 \x01(\x0b\x32\x12.ringward.cel.CallH\x00\x12/\n\x0b\x63reate_list\x18\x07 \x01(\x0b\x32\x18.ringward.cel.CreateListH\x00\x12\x33\n\rcreate_struct\x18\x08 \x01(\x0b\x32\x1a.ringward.cel.CreateStructH\x00\x12\x34\n\rcomprehension\x18\t \x01(\x0b\x32\x1b.ringward.cel.ComprehensionH\x00\x42\x06\n\x04kind\"\x9e\x01\n\x08\x43onstant\x12\x14\n\nbool_value\x18\x02 \x01(\x08H\x00\x12\x15\n\x0bint64_value\x18\x03 \x01(\x03H\x00\x12\x16\n\x0cuint64_value\x18\x04 \x01(\x04H\x00\x12\x16\n\x0c\x64ouble_value\x18\x05 \x01(\x01H\x00\x12\x16\n\x0cstring_value\x18\x06 \x01(\x0cH\x00\x12\x15\n\x0b\x62ytes_value\x18\x07 \x01(\x0cH\x00\x42\x06\n\x04kind\"\x15\n\x05Ident\x12\x0c\n\x04name\x18\x01 \x01(\t\"(\n\x06Select\x12\x0f\n\x07operand\x18\x01 \x01(\x0c\x12\r\n\x05\x66ield\x18\x02 \x01(\t\"6\n\x04\x43\x61ll\x12\x0e\n\x06target\x18\x01 \x01(\x0c\x12\x10\n\x08\x66unction\x18\x02 \x01(\t\x12\x0c\n\x04\x61rgs\x18\x03 \x03(\x0c\"\x1e\n\nCreateList\x12\x10\n\x08\x65lements\x18\x01 \x03(\x0c\"j\n\x0c\x43reateStruct\x12\x31\n\x07\x65ntries\x18\x02 \x03(\x0b\x32 .ringward.cel.CreateStruct.Entry\x1a\'\n\x05\x45ntry\x12\x0f\n\x07map_key\x18\x03 \x01(\x0c\x12\r\n\x05value\x18\x04 \x01(\x0c\"\x95\x01\n\rComprehension\x12\x10\n\x08iter_var\x18\x01 \x01(\t\x12\x12\n\niter_range\x18\x02 \x01(\x0c\x12\x10\n\x08\x61\x63\x63u_var\x18\x03 \x01(\t\x12\x11\n\taccu_init\x18\x04 \x01(\x0c\x12\x16\n\x0eloop_condition\x18\x05 \x01(\x0c\x12\x11\n\tloop_step\x18\x06 \x01(\x0c\x12\x0e\n\x06result\x18\x07 \x01(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,19 +36,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_EXPR']._serialized_start=62
   _globals['_EXPR']._serialized_end=390
   _globals['_CONSTANT']._serialized_start=393
-  _globals['_CONSTANT']._serialized_end=529
-  _globals['_IDENT']._serialized_start=531
-  _globals['_IDENT']._serialized_end=552
-  _globals['_SELECT']._serialized_start=554
-  _globals['_SELECT']._serialized_end=594
-  _globals['_CALL']._serialized_start=596
-  _globals['_CALL']._serialized_end=650
-  _globals['_CREATELIST']._serialized_start=652
-  _globals['_CREATELIST']._serialized_end=682
-  _globals['_CREATESTRUCT']._serialized_start=684
-  _globals['_CREATESTRUCT']._serialized_end=790
-  _globals['_CREATESTRUCT_ENTRY']._serialized_start=751
-  _globals['_CREATESTRUCT_ENTRY']._serialized_end=790
-  _globals['_COMPREHENSION']._serialized_start=793
-  _globals['_COMPREHENSION']._serialized_end=942
+  _globals['_CONSTANT']._serialized_end=551
+  _globals['_IDENT']._serialized_start=553
+  _globals['_IDENT']._serialized_end=574
+  _globals['_SELECT']._serialized_start=576
+  _globals['_SELECT']._serialized_end=616
+  _globals['_CALL']._serialized_start=618
+  _globals['_CALL']._serialized_end=672
+  _globals['_CREATELIST']._serialized_start=674
+  _globals['_CREATELIST']._serialized_end=704
+  _globals['_CREATESTRUCT']._serialized_start=706
+  _globals['_CREATESTRUCT']._serialized_end=812
+  _globals['_CREATESTRUCT_ENTRY']._serialized_start=773
+  _globals['_CREATESTRUCT_ENTRY']._serialized_end=812
+  _globals['_COMPREHENSION']._serialized_start=815
+  _globals['_COMPREHENSION']._serialized_end=964
 # @@protoc_insertion_point(module_scope)

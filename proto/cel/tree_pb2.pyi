@@ -31,18 +31,20 @@ class Expr(_message.Message):
     def __init__(self, constant: _Optional[_Union[Constant, _Mapping[str, object]]] = ..., ident: _Optional[_Union[Ident, _Mapping[str, object]]] = ..., select: _Optional[_Union[Select, _Mapping[str, object]]] = ..., call: _Optional[_Union[Call, _Mapping[str, object]]] = ..., create_list: _Optional[_Union[CreateList, _Mapping[str, object]]] = ..., create_struct: _Optional[_Union[CreateStruct, _Mapping[str, object]]] = ..., comprehension: _Optional[_Union[Comprehension, _Mapping[str, object]]] = ...) -> None: ...
 
 class Constant(_message.Message):
-    __slots__ = ("int64_value", "uint64_value", "double_value", "string_value", "bytes_value")
+    __slots__ = ("bool_value", "int64_value", "uint64_value", "double_value", "string_value", "bytes_value")
+    BOOL_VALUE_FIELD_NUMBER: _ClassVar[int]
     INT64_VALUE_FIELD_NUMBER: _ClassVar[int]
     UINT64_VALUE_FIELD_NUMBER: _ClassVar[int]
     DOUBLE_VALUE_FIELD_NUMBER: _ClassVar[int]
     STRING_VALUE_FIELD_NUMBER: _ClassVar[int]
     BYTES_VALUE_FIELD_NUMBER: _ClassVar[int]
+    bool_value: bool
     int64_value: int
     uint64_value: int
     double_value: float
     string_value: bytes
     bytes_value: bytes
-    def __init__(self, int64_value: _Optional[int] = ..., uint64_value: _Optional[int] = ..., double_value: _Optional[float] = ..., string_value: _Optional[bytes] = ..., bytes_value: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, bool_value: _Optional[bool] = ..., int64_value: _Optional[int] = ..., uint64_value: _Optional[int] = ..., double_value: _Optional[float] = ..., string_value: _Optional[bytes] = ..., bytes_value: _Optional[bytes] = ...) -> None: ...
 
 class Ident(_message.Message):
     __slots__ = ("name",)

@@ -33,7 +33,7 @@ func decodeEvidence(evidence *wire.Evidence) (Fact, error) {
 	if attribute := evidence.GetAttribute(); attribute != nil {
 		return decodeAttribute(attribute)
 	}
-	return decodeRelationship(&wire.Relationship{Tuple: evidence.GetTuple()})
+	return decodeRelationship(&wire.Relationship{Tuple: evidence.GetTuple(), EndsAt: evidence.Until})
 }
 
 func decodeChangedFact(change *wire.FeedChange) (Fact, error) {

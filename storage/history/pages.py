@@ -4,7 +4,8 @@ The three indexes, by tenant, by entity and by subject, each end with the time a
 scan from the position in its token. Conditions that the index does not cover are tested in windows of a limited number
 of rows. A page ends after some windows, even if it is empty.
 
-A page may merge several scans: one for each side of ``involving``, and on PostgreSQL those of the entries in live rows.
+A page may merge several scans: one for each side of ``involving`` and for each name of a relation, and on PostgreSQL
+those of the entries in live rows.
 """
 
 from __future__ import annotations
@@ -180,7 +181,12 @@ async def read_history(
 
 
 def _parts_of(where: HistoryFilter) -> Sequence[HistoryFilter]:
-    """Return filters without ``involving`` that together select the same entries."""
+    """Return filters without ``involving`` and ``other_relations`` that together select the same entries."""
+    if where.other_relations:
+        names = sorted({where.relation, *where.other_relations})
+        return [
+            part for name in names for part in _parts_of(replace(where, relation=name, other_relations=frozenset()))
+        ]
     if where.involving is None:
         return [where]
     type_, id_ = where.involving

@@ -33,6 +33,18 @@ rule labelled(label string) { label != '' }
 """
 
 
+async def delete_rows(client, tenant, entity, *, relation="", attribute=""):
+    """Deletes the relationships of an entity with a relation, or one of its attributes."""
+    kind, _, name = entity.partition(":")
+    of = {"entity": {"type": kind, "ids": [name]}}
+    request = pb.DataDeleteRequest(
+        tenant_id=tenant,
+        tuple_filter=of | {"relation": relation} if relation else {},
+        attribute_filter=of | {"attributes": [attribute]} if attribute else {},
+    )
+    await client.call("Data.Delete", request)
+
+
 def key_of(name):
     return f"secret-key-of-the-{name}"
 

@@ -1,8 +1,8 @@
-"""The view Cluster in Chromium, served by a real node that hangs, dies, or cannot write."""
+"""The console in Chromium, served by real nodes that hang, die, cannot write or lose their database."""
 
 import asyncio
 import re
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, suppress
 
 import grpc
 import pytest
@@ -18,6 +18,8 @@ from tests.support.processes import free_port
 pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
 
 PATIENCE_MS = PATIENCE_S * 1000
+WHY = "why?subject=user:ann&permission=viewer&entity=doc:a&tenant=t1"
+ACCESS = "access?type=user&permission=viewer&entity=doc:a&tenant=t1"
 
 
 @asynccontextmanager
@@ -48,6 +50,15 @@ async def keep_calling(client):
         for _ in range(20):
             await client.can("doc:b#viewer@user:ann")
         await asyncio.sleep(0.1)
+
+
+@contextmanager
+def stopped(server):
+    server.stop()
+    try:
+        yield
+    finally:
+        server.start()
 
 
 def set_standby(server, name):
@@ -89,3 +100,44 @@ async def test_writes_that_wait_for_a_missing_standby_fail_the_cluster_until_it_
             await expect_verdict(page, "Healthy")
             await expect(page.locator(".bad, .warn")).to_have_count(0)
             calls.cancel()
+
+
+async def test_three_nodes_show_an_outage_of_their_database_and_no_answer_until_it_is_back(page, tmp_path):
+    with postgres_server() as server:
+        migrate(server.uri())
+        ports = {name: free_port() for name in "abc"}
+        options = (f"--database-uri={server.uri()}", "--http-enabled", "--http-console")
+        nodes = [ClusterNode(name, tmp_path, *options, f"--http-port={port}") for name, port in ports.items()]
+        first, second, _ = (f"http://127.0.0.1:{port}/console#/" for port in ports.values())
+        with fleet_of(nodes) as fleet:
+            await fleet.begins_anew()
+            async with grpc.aio.insecure_channel(fleet["c"].client_address) as channel:
+                await Client(channel).write_schema("entity user {} entity doc { relation viewer @user }")
+                await Client(channel).write("doc:a#viewer@user:ann")
+            await page.goto(f"{first}{WHY}")
+            await expect(card(page, "Verdict")).to_contain_text("Allowed")
+            await page.goto(f"{first}cluster")
+            await expect_verdict(page, "Healthy")
+            await expect(card(page, "Nodes").locator("tbody .badge")).to_have_text(["serving"] * 3)
+
+            with stopped(server):
+                await expect_verdict(page, "Failing")
+                await expect(card(page, "Summary")).to_contain_text("3 of 3 nodes reported")
+                await expect(card(page, "Summary")).to_contain_text("database")
+                await expect(page.locator(".good")).to_have_count(0)
+                await page.goto(f"{first}{ACCESS}")
+                await expect(page.get_by_role("alert")).to_contain_text("PostgreSQL", timeout=PATIENCE_MS)
+                await expect(page.get_by_text("No access")).to_have_count(0)
+                # Another node's console is opened only now, and so cannot even list the tenants.
+                await page.goto(f"{second}cluster")
+                await expect_verdict(page, "Failing")
+                await page.goto(f"{second}{WHY}")
+                await expect(page.get_by_role("alert")).to_contain_text("PostgreSQL", timeout=PATIENCE_MS)
+                await page.get_by_role("link", name="Cluster", exact=True).first.click()
+
+            await expect_verdict(page, "Healthy")
+            await page.go_back()
+            await expect(card(page, "Verdict")).to_contain_text("Allowed")
+            await page.go_forward()
+            fleet["c"].stop()
+            await expect(card(page, "Summary")).to_contain_text("2 of", timeout=PATIENCE_MS)

@@ -10,7 +10,7 @@ import pytest
 from playwright.async_api import expect
 
 from tests.console.data import key_of
-from tests.console.pages import press, rows
+from tests.console.pages import column, press, rows
 
 pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
 
@@ -55,20 +55,22 @@ async def test_the_copied_command_undoes_the_whole_call_of_that_caller(served, s
     command = await page.evaluate("navigator.clipboard.readText()")
     assert await page.locator(".command").inner_text() == command
     environment = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "HOME": str(tmp_path)}
-    options = f"--yes --address {served[0].grpc_address} --token {key_of('admin')}"
+    options = f"--yes --token {key_of('admin')}"
     shell = await asyncio.create_subprocess_shell(f"{command} {options}", cwd=tmp_path, env=environment)
     assert await shell.wait() == 0
     assert not (tmp_path / "ran").exists()
     left = [await served[1].can(f"document:undone#viewer@user:{name}{number}") for number in (1, 2, 3)]
     assert left == [False, False, True]
+    await expect(column(page, "By")).to_have_text(["admin through an undo", "writer"])
 
 
-async def test_a_command_names_the_caller_if_a_terminal_can_take_it(show, page):
+async def test_a_command_names_the_caller_if_a_terminal_can_take_it(served, show, page):
     callers = {"app": " --caller app", "": "", "auth0|a b": " --caller 'auth0|a b'", "a\x1b[201~\n": ""}
     await show_entries(show, page, *(entry("ATTRIBUTE", caller=caller) for caller in callers))
     for number, option in enumerate(callers.values()):
         await rows(page).nth(number).get_by_role("button").click()
-        await expect(page.locator(".command")).to_have_text(f"ringward undo --request-id r1 --tenant t1{option}")
+        command = f"ringward undo --request-id r1 --tenant t1{option} --address {served[0].grpc_address}"
+        await expect(page.locator(".command")).to_have_text(command)
         await press(page, "Close")
         await expect(page.locator("dialog")).to_have_count(0)
 

@@ -77,7 +77,7 @@ def test_forecast_equals_the_naive_evaluator_at_later_times(case, data, due_at):
         assert result == Forecast(time_at(change), is_complete=outcomes[change][question] != FAILED)
         assert bool(events) == result.is_complete
         for event in events:
-            assert event.time == time_at(periods[event.relationship][event.kind is EventKind.ENDS]) <= result.until
+            assert event.time == time_at(periods[event.fact][event.kind is EventKind.ENDS]) <= result.until
 
 
 async def forecast_for(rows, verdict=Verdict.ALLOWED):
@@ -85,7 +85,7 @@ async def forecast_for(rows, verdict=Verdict.ALLOWED):
         RelationTuple.parse(text): Period(*(bound and NOW + bound for bound in bounds)) for text, bounds in rows.items()
     }
     ((found, events),) = await forecasts(compile_schema(SCHEMA), periods, {VIEW: verdict})
-    return found, [(event.kind.value, str(event.relationship)) for event in events]
+    return found, [(event.kind.value, str(event.fact)) for event in events]
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { entityText, factText, splitLong, timeText, typeOf } from "../format";
 import type { usePages } from "../loading";
-import { ALLOWED, type Author, DENIED, type Fact, SCHEDULE } from "../messages";
+import { ALLOWED, type Author, DENIED, type Fact, RENAME, SCHEDULE } from "../messages";
 
 export function Card(props: { title: string; actions?: ComponentChildren; children: ComponentChildren }) {
   return (
@@ -151,12 +151,19 @@ export function FactCode({ fact, named }: { fact: Fact; named?: string }) {
   );
 }
 
+const BUILT_IN_CALLERS = new Map([
+  ["", "anonymous"],
+  [SCHEDULE, "the schedule"],
+  [RENAME, "a rename"],
+]);
+
 export function By({ author }: { author: Author | null }) {
   if (!author) return <div class="muted">not recorded</div>;
-  const { caller, bundle, reason, request_id: request } = author;
+  const { caller, bundle, undo, reason, request_id: request } = author;
   return (
     <div title={request ? `Request ${request}` : undefined}>
-      {caller && caller !== SCHEDULE ? <Id text={caller} /> : <Muted>{caller ? "the schedule" : "anonymous"}</Muted>}
+      {BUILT_IN_CALLERS.has(caller) ? <Muted>{BUILT_IN_CALLERS.get(caller)}</Muted> : <Id text={caller} />}
+      {undo && <Muted> through an undo</Muted>}
       {bundle && (
         <Muted>
           {" "}

@@ -28,13 +28,30 @@ export function Await<T>({ loaded, children }: { loaded: Loaded<T>; children: (v
   );
 }
 
+/** Says where to enter context data, if a rule has failed for lack of it. */
+export function ContextHint({ error }: { error: unknown }) {
+  if (!String(error).includes("context.data")) return null;
+  return (
+    <p class="banner">
+      A rule of this permission needs context data. Enter it above in the field <b>Context data</b>, as a JSON object.
+    </p>
+  );
+}
+
 export function Failure({ error, retry }: { error: unknown; retry?: () => void }) {
   const message = error instanceof Error ? error.message : String(error);
   const detail = <Detail message={message} />;
-  if (hasStatus(error, Status.noKey)) return <SignIn />;
+  if (hasStatus(error, Status.noKey)) return <SignIn error={error} />;
   if (error instanceof ApiError && error.code === Status.forbidden) return <Forbidden error={error} />;
   if (hasStatus(error, Status.notServed)) {
     return <Notice title="This is turned off on the node">{detail}</Notice>;
+  }
+  if (hasStatus(error, Status.refused)) {
+    return (
+      <Notice kind="error" title="The node refuses this">
+        {detail}
+      </Notice>
+    );
   }
   const isInput = error instanceof ApiError && [Status.invalid, Status.notFound].includes(error.code);
   return (
@@ -90,13 +107,19 @@ export function OwnTenants({ view, tenants }: { view: string; tenants: string[] 
   );
 }
 
-export function SignIn() {
+/** error: the node's refusal, which says what is wrong with a key or a token. */
+export function SignIn({ error }: { error: unknown }) {
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
-    changeKey(String(new FormData(event.target as HTMLFormElement).get("key")).trim());
+    changeKey(
+      String(new FormData(event.target as HTMLFormElement).get("key"))
+        .trim()
+        .replace(/^Bearer +/i, ""),
+    );
   };
   return (
     <Notice kind="forbidden" title={hasKey() ? "The key was not accepted" : "Sign in"}>
+      {hasKey() && error instanceof Error && <Detail message={error.message} />}
       <p>Enter your key or access token. It is kept for this tab only, and you see only what it may read.</p>
       <form class="inline" onSubmit={submit}>
         <input

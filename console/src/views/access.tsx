@@ -8,12 +8,20 @@ import { Download } from "../parts/download";
 import { type Binding, Field, Form } from "../parts/fields";
 import { By, Card, Id, Muted, Pager, Table, Tabs, Time } from "../parts/layout";
 import { AsOfField, PastBanner, Unasked } from "../parts/moment";
-import { Await, Failure, Notice } from "../parts/states";
+import { Await, ContextHint, Failure, Notice } from "../parts/states";
 import { go, href, isSame, type Params, type Route } from "../route";
 import { useSuggestions } from "../schema";
-import { End, Events, eventsBesides } from "./causes";
+import {
+  type AccessPage,
+  type AccessQuery,
+  accessFile,
+  explainPage,
+  type Grant,
+  listAccess,
+  unknownId,
+} from "./access-list";
+import { End, Events, eventsBesides, Unknown } from "./causes";
 import { ByInline, FactWords, Named, PathLine } from "./facts";
-import { type AccessPage, type AccessQuery, accessFile, explainPage, type Grant, listAccess } from "./grants";
 
 const PAGE_SIZE = 20;
 
@@ -41,7 +49,7 @@ export function Access({ tenant, params }: Route) {
         {(bind, values) => <QueryFields {...{ tenant, bind, values }} />}
       </Form>
       {query ? (
-        <AccessList key={JSON.stringify([query, attempt])} query={query} reload={reload} />
+        <AccessList key={JSON.stringify([query, attempt])} {...{ query, params, reload }} />
       ) : (
         <>
           <PastBanner tenant={tenant} />
@@ -95,9 +103,12 @@ function QueryFields({ tenant, bind, values }: { tenant: string; bind: (name: st
 /** Passes on the result of a further request about the list. */
 type Watch = <T>(request: Promise<T>, signal: AbortSignal) => Promise<T>;
 
-function AccessList({ query, reload }: { query: AccessQuery; reload: () => void }) {
+function AccessList({ query, params, reload }: { query: AccessQuery; params: Params; reload: () => void }) {
   const pages = usePages();
-  const loaded = useLoad(pages.token, (signal) => listAccess(query, pages.token, PAGE_SIZE, signal));
+  const loaded = useLoad(pages.token, async (signal): Promise<AccessPage> => {
+    const page = await listAccess(query, pages.token, PAGE_SIZE, signal);
+    return page.rows.length || pages.token ? page : { ...page, unknown: await unknownId(query, signal) };
+  });
   const [download, setDownload] = useState<{ withPaths: boolean }>();
   const [failure, setFailure] = useState<unknown>();
   const { tenant, asOf, permission, entity, subject, type } = query;
@@ -116,12 +127,13 @@ function AccessList({ query, reload }: { query: AccessQuery; reload: () => void 
     );
   }
   const has = asOf ? "had" : "has";
+  const hasNoFile = Boolean(download || loaded.error || loaded.value?.unknown);
   const actions = (
     <>
-      <button type="button" disabled={Boolean(download)} onClick={() => setDownload({ withPaths: false })}>
+      <button type="button" disabled={hasNoFile} onClick={() => setDownload({ withPaths: false })}>
         Download CSV
       </button>
-      <button type="button" disabled={Boolean(download)} onClick={() => setDownload({ withPaths: true })}>
+      <button type="button" disabled={hasNoFile} onClick={() => setDownload({ withPaths: true })}>
         CSV with paths
       </button>
     </>
@@ -149,20 +161,25 @@ function AccessList({ query, reload }: { query: AccessQuery; reload: () => void 
                 </p>
               )}
               {page.rows.length > 0 && <Grants key={pages.token} query={query} page={page} watch={watch} />}
-              {!page.rows.length && !page.everyone && (
+              {page.unknown && (
+                <Notice title="This id is not known">
+                  <p>
+                    <Unknown view="access" {...{ tenant, params }} unknown={page.unknown} />
+                  </p>
+                </Notice>
+              )}
+              {!page.rows.length && !page.everyone && !page.unknown && (
                 <Notice title={pages.number > 1 ? "No more access" : "No access"}>
                   <p>
                     No {pages.number > 1 && "other "}
-                    {type} is found.
+                    {type} is found.{pages.number === 1 && " If you expected some, check the id."}
                   </p>
                 </Notice>
               )}
             </>
           )}
         </Await>
-        {!query.data && String(loaded.error).includes("context.data") && (
-          <p class="banner">A rule of this permission needs context data. Enter it above, as a JSON object.</p>
-        )}
+        <ContextHint error={loaded.error} />
         <Pager pages={pages} next={loaded.value?.next} />
       </Card>
     </>

@@ -35,7 +35,7 @@ export function Causes({ tenant, params, explanation }: CausesProps) {
     <ul class="causes" aria-label="Causes">
       {unknownIds.map((unknown) => (
         <li key={entityText(unknown.entity)}>
-          <Unknown {...{ tenant, params, unknown }} />
+          <Unknown view="why" {...{ tenant, params, unknown }} />
         </li>
       ))}
       {rules.map((rule, index) => (
@@ -156,7 +156,16 @@ const WORDS: Record<string, [label: string, verb: string, when: string, lead: st
 
 function EventWords({ event }: { event: Event }) {
   const { kind, tuple, time, until, author } = event;
-  const isOwn = refText(tuple.subject) === useContext(Named).subject;
+  const { subject } = useContext(Named);
+  if (!tuple) {
+    return (
+      <>
+        <strong>Removed</strong> <FactWords fact={event} /> on <Time time={time} />
+        <ByInline author={author} />
+      </>
+    );
+  }
+  const isOwn = refText(tuple.subject) === subject;
   const words = WORDS[kind];
   if (!words) {
     return (
@@ -178,7 +187,9 @@ function EventWords({ event }: { event: Event }) {
   );
 }
 
-function Unknown({ tenant, params, unknown }: { tenant?: string; params: Params; unknown: UnknownId }) {
+/** An id of the question that occurs nowhere, with links to the same view for similar ids. */
+export function Unknown(props: { view: string; tenant?: string; params: Params; unknown: UnknownId }) {
+  const { view, tenant, params, unknown } = props;
   const text = entityText(unknown.entity);
   const [field, relation] = params.entity === text ? ["entity", ""] : ["subject", params.subject?.slice(text.length)];
   return (
@@ -189,7 +200,7 @@ function Unknown({ tenant, params, unknown }: { tenant?: string; params: Params;
         return [
           index ? " or " : " Did you mean ",
           tenant ? (
-            <a class="mono" href={href("why", tenant, { ...params, decision: "", [field]: similar + relation })}>
+            <a class="mono" href={href(view, tenant, { ...params, decision: "", [field]: similar + relation })}>
               {similar}
             </a>
           ) : (

@@ -97,7 +97,7 @@ export function FactWords({ fact, verb = "is" }: { fact: Fact; verb?: string }) 
 
 /** As " by hr-sync: moved to sales", within a sentence; nothing if the author is unknown. */
 export function ByInline({ author, lead = " " }: { author: Author | null; lead?: ComponentChildren }) {
-  if (!author?.caller && !author?.reason && !author?.bundle) return null;
+  if (!author?.caller && !author?.reason && !author?.bundle && !author?.undo) return null;
   return (
     <span class="by">
       {lead}by <By author={author} />

@@ -1,10 +1,10 @@
 // The view "History": the changes of a tenant, with their authors.
 import { useState } from "preact/hooks";
 import { call, tenantPath } from "../api";
-import { csvName, entityText, refText } from "../format";
+import { csvName, entityText, factText, refText } from "../format";
 import { useLive } from "../live";
 import { usePages } from "../loading";
-import { type HistoryEntry, type Paged, SCHEDULE } from "../messages";
+import { type Fact, type HistoryEntry, type Paged, RENAME, SCHEDULE } from "../messages";
 import { type CsvFile, Download, type Progress } from "../parts/download";
 import { Choice, Field, Form, requireOption } from "../parts/fields";
 import { LiveSwitch, NotLive } from "../parts/freshness";
@@ -151,12 +151,26 @@ const wordOf = (value: string) =>
     .replace(/^HISTORY_[A-Z]+_/, "")
     .toLowerCase();
 
-function Change({ entry: { kind, operation, author } }: { entry: HistoryEntry }) {
+/** A rename's entries grant and revoke nothing: it copies each row to the other name, and later drops the former. */
+function operationOf({ operation, author }: HistoryEntry): string {
+  if (author?.caller !== RENAME) return wordOf(operation);
+  return wordOf(operation) === "delete" ? "rename" : "copy";
+}
+
+/** The fact of an entry under its present names, if a rename has changed them. */
+function renamedFact({ renamed_tuple: tuple, renamed_attribute: attribute }: HistoryEntry): Fact | undefined {
+  return tuple || attribute ? { tuple, attribute } : undefined;
+}
+
+function Change({ entry }: { entry: HistoryEntry }) {
+  const { kind, author } = entry;
+  const operation = operationOf(entry);
+  if (author?.caller === RENAME) return <span class="badge">{operation === "copy" ? "Copied" : "Renamed"}</span>;
   const isScheduled = author?.caller === SCHEDULE;
   if (wordOf(kind) === "erasure") return <span class="badge bad">Erased</span>;
-  if (wordOf(operation) === "delete") return <span class="badge bad">{isScheduled ? "Ended" : "Deleted"}</span>;
-  if (wordOf(operation) === "write") return <span class="badge good">{isScheduled ? "Started" : "Written"}</span>;
-  return <span class="badge">{wordOf(operation)}</span>;
+  if (operation === "delete") return <span class="badge bad">{isScheduled ? "Ended" : "Deleted"}</span>;
+  if (operation === "write") return <span class="badge good">{isScheduled ? "Started" : "Written"}</span>;
+  return <span class="badge">{operation}</span>;
 }
 
 function Item({ entry, named }: { entry: HistoryEntry; named?: string }) {
@@ -173,9 +187,15 @@ function Item({ entry, named }: { entry: HistoryEntry; named?: string }) {
       </>
     );
   }
+  const renamed = renamedFact(entry);
   return (
     <>
       <FactCode fact={entry} named={named} />
+      {renamed && (
+        <div class="muted small">
+          now named <FactCode fact={renamed} named={named} />
+        </div>
+      )}
       {(start || end) && (
         <div class="muted small">
           {start && ["from ", <Time time={start} />, " "]}
@@ -187,7 +207,9 @@ function Item({ entry, named }: { entry: HistoryEntry; named?: string }) {
 }
 
 /** A link to the complete question that is closest to an entry, if there is one. */
-function link(tenant: string, { tuple, attribute, kind, item }: HistoryEntry, entities: Entities) {
+function link(tenant: string, entry: HistoryEntry, entities: Entities) {
+  const { kind, item } = entry;
+  const { tuple, attribute } = renamedFact(entry) ?? entry;
   const to = (text: string, view: string, params: Params) => (
     <a class="nowrap" href={href(view, tenant, params)}>
       {text}
@@ -229,7 +251,7 @@ function likelySubjectType(entities: Entities): string | undefined {
 
 const CSV_COLUMNS: [name: string, cell: (entry: HistoryEntry) => string | null | undefined][] = [
   ["time", (entry) => entry.time],
-  ["operation", (entry) => wordOf(entry.operation)],
+  ["operation", operationOf],
   ["kind", (entry) => wordOf(entry.kind)],
   ["item", (entry) => entry.item],
   ["entity", ({ tuple, attribute }) => (tuple ? entityText(tuple.entity) : attribute && entityText(attribute.entity))],
@@ -242,6 +264,8 @@ const CSV_COLUMNS: [name: string, cell: (entry: HistoryEntry) => string | null |
   ["reason", ({ author }) => author?.reason],
   ["request_id", ({ author }) => author?.request_id],
   ["id", (entry) => entry.id],
+  ["undo", ({ author }) => (author?.undo ? "yes" : "")],
+  ["now_named", (entry) => factText(renamedFact(entry) ?? {})],
 ];
 
 async function historyFile(tenant: string, params: Params, signal: AbortSignal, progress: Progress): Promise<CsvFile> {

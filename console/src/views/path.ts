@@ -6,7 +6,7 @@ import type { GraphEdge, GraphNode } from "../parts/graph";
 const MAX_EDGES = 60;
 const MAX_BLOCKING = 3;
 
-/** Why a relationship that a path would need does not hold, by the kind of its event. */
+/** Why a fact that a path would need does not hold, by the kind of its event. */
 export const ABSENCES: Record<string, string> = {
   EVENT_KIND_REVOKED: "removed",
   EVENT_KIND_CANCELLED: "cancelled",
@@ -59,6 +59,12 @@ export function conditionsOf(explanation: Explanation): Fact[][] {
 
 /** The values that a rule read from the request, or looked for there. */
 export const requestValues = (rule: Step) => rule.values.filter(({ name }) => name.startsWith("context.data"));
+
+/** The values that an explanation's rules looked for in the request in vain. */
+export function missingValues({ tree, blocking_rules: rules }: Explanation): string[] {
+  const values = [...rules, ...[...stepsOf(tree)].map(([step]) => step)].flatMap(requestValues);
+  return [...new Set(values.filter(({ value }) => value === MISSING_VALUE).map(({ name }) => name))];
+}
 
 export const valueText = ({ name, value }: Step["values"][number]) =>
   value === MISSING_VALUE ? `${name} is missing` : `${name} = ${value}`;
@@ -126,7 +132,7 @@ export function pathOf(explanation: Explanation, subjectText: string, restored: 
       edges.set(id, {
         from: id,
         to: node(attribute.entity),
-        label: kind === "missing" ? "(missing)" : "attribute",
+        label: kind === "missing" ? `(${absence})` : "attribute",
         kind,
       });
     }

@@ -9,7 +9,7 @@ import { Graph, type GraphEdge, type GraphNode } from "../parts/graph";
 import { Card, Muted, Tabs } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Route } from "../route";
-import { type Entities, findVersion, listVersions, readEntities } from "../schema";
+import { definitionLines, type Entities, findVersion, listVersions, readEntities } from "../schema";
 import { Draft } from "./draft";
 
 const TABS = ["Text", "Graph", "Changes", "Draft"];
@@ -79,7 +79,7 @@ export function Schema({ tenant, params }: Route) {
             ) : shown ? (
               <Card title={`Version ${shown.version}`}>
                 {tab === "Text" && <Editor key={shown.version} label="Schema" text={shown.schema} />}
-                {tab === "Graph" && <SchemaGraph tenant={tenant} version={shown.version} />}
+                {tab === "Graph" && <SchemaGraph tenant={tenant} shown={shown} />}
                 {tab === "Changes" && <Differences shown={shown} base={base} />}
               </Card>
             ) : (
@@ -100,8 +100,10 @@ function Differences({ shown, base }: { shown: SchemaVersion; base?: SchemaVersi
   );
 }
 
-function SchemaGraph({ tenant, version }: { tenant: string; version: string }) {
-  const loaded = useLoad([tenant, version], async (signal) => graphOf(await readEntities(tenant, version, signal)));
+function SchemaGraph({ tenant, shown: { version, schema } }: { tenant: string; shown: SchemaVersion }) {
+  const loaded = useLoad([tenant, version], async (signal) =>
+    graphOf(await readEntities(tenant, version, signal), definitionLines(schema)),
+  );
   return (
     <Await loaded={loaded}>
       {({ total, ...graph }) => (
@@ -118,13 +120,15 @@ function SchemaGraph({ tenant, version }: { tenant: string; version: string }) {
   );
 }
 
-function graphOf(entities: Entities) {
+/** declared: the members in the schema's text. During a rename, `entities` also has the former name. */
+function graphOf(entities: Entities, declared: Map<string, number>) {
   const drawn = new Map([...entities].slice(0, MAX_TYPES_DRAWN));
   const nodes: GraphNode[] = [];
   const edges: GraphEdge[] = [];
   for (const [type, { relations, permissions }] of drawn) {
     const bySource = new Map<string, Set<string>>();
     for (const [name, { relation_references: targets }] of Object.entries(relations)) {
+      if (!declared.has(`${type}#${name}`)) continue;
       for (const target of targets) {
         const source = target.type.replace(":*", "");
         bySource.set(source, (bySource.get(source) ?? new Set()).add(name));

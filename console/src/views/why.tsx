@@ -16,15 +16,15 @@ import { type Binding, Choice, Field, Form } from "../parts/fields";
 import { Graph } from "../parts/graph";
 import { Card, Copy, Muted, Table, Time, Verdict } from "../parts/layout";
 import { AsOfField, PastBanner, Unasked } from "../parts/moment";
-import { Await, Notice } from "../parts/states";
+import { Await, ContextHint, Notice } from "../parts/states";
 import { ask } from "../past";
 import { go, href, isSame, type Params, type Route } from "../route";
 import { findVersion, useSuggestions } from "../schema";
+import { parseData } from "./access-list";
 import { Causes, Outlook } from "./causes";
 import { usedDefinitions } from "./definitions";
 import { FactWords, Name, Named, Prose, Writer } from "./facts";
-import { parseData } from "./grants";
-import { ABSENCES, orderedEvidence, pathOf } from "./path";
+import { ABSENCES, missingValues, orderedEvidence, pathOf } from "./path";
 
 const QUESTION = ["subject", "permission", "entity"];
 
@@ -50,6 +50,7 @@ export function Why({ tenant, params }: Route) {
       <PastBanner tenant={tenant} moment={loaded.value?.moment}>
         {loaded.value?.record && "The question and its context are those of a recorded decision."}
       </PastBanner>
+      <ContextHint error={loaded.error} />
       {isAsked ? (
         <Await loaded={loaded}>
           {(found) =>
@@ -129,9 +130,13 @@ async function explain(tenant: string, params: Params, signal: AbortSignal) {
   const explanation = await ask<Explanation>(scope, "explain", body, signal);
   // The time of a token is that of its newest write, which may be long before the decision.
   const moment = explanation.moment && { ...explanation.moment, time: exact?.time ?? explanation.moment.time };
-  const absent = explanation.events.filter(({ kind }) => ABSENCES[kind]).map(({ tuple }) => tuple);
+  const absent = explanation.events.filter(({ kind }) => ABSENCES[kind]);
   if (explanation.can === ALLOWED || !absent.length) return { explanation, moment, record, restored: [] };
-  const context = { ...body.context, tuples: [...(record?.context?.tuples ?? []), ...absent] };
+  const context = {
+    ...body.context,
+    tuples: [...(record?.context?.tuples ?? []), ...absent.flatMap(({ tuple }) => tuple ?? [])],
+    attributes: [...(record?.context?.attributes ?? []), ...absent.flatMap(({ attribute }) => attribute ?? [])],
+  };
   const restored = await ask<Explanation>(scope, "explain", { ...body, context, paths: "PATHS_SHORTEST" }, signal).then(
     ({ can, evidence }) => (can === ALLOWED ? evidence : []),
     () => [], // it only completes the picture
@@ -157,6 +162,7 @@ function Answer({ tenant, params, explanation, record, restored }: AnswerProps) 
   const { can, sentence, tree } = explanation;
   const isPast = Boolean(params.as_of);
   const evidence = orderedEvidence(explanation);
+  const lacking = can === ALLOWED ? [] : missingValues(explanation);
   const path = useMemo(() => pathOf(explanation, params.subject ?? "", restored), [explanation, params.subject]);
   return (
     <>
@@ -172,6 +178,12 @@ function Answer({ tenant, params, explanation, record, restored }: AnswerProps) 
           </div>
           <Copy label="Copy link" text={location.href} />
         </header>
+        {lacking.length > 0 && !record && (
+          <p class="banner">
+            The question has no <code>{lacking.join(", ")}</code>. Enter the values above in the field{" "}
+            <b>Context data</b>, as a JSON object.
+          </p>
+        )}
         {record?.masked && (
           <p class="banner">Part of the context was not recorded, so the verdict may differ from the recorded one.</p>
         )}
@@ -289,13 +301,16 @@ function ChangeSetLines({ set, isPast }: { set: ChangeSet; isPast?: boolean }) {
 
 /** A relationship is copied as `ringward data write` takes it, with its end. A change for the past may not fit today. */
 function ChangeLine({ change, isPast }: { change: Change; isPast?: boolean }) {
-  const { add, tuple, replaces_start: start, ends_at: end } = change;
+  const { add, tuple, replaces, replaces_start: start, ends_at: end } = change;
   const startLabel = isPast ? "Start then" : "Start now";
   return (
     <div class="change">
       <div>
-        <span class={start ? "badge warn" : "badge"}>{start ? startLabel : add ? "Add" : "Remove"}</span>{" "}
+        <span class={start ? "badge warn" : "badge"}>
+          {start ? startLabel : replaces ? "Change" : add ? "Add" : "Remove"}
+        </span>{" "}
         <FactWords fact={change} verb="as" />
+        {replaces && [", in place of ", <code>{JSON.stringify(replaces.value.data)}</code>]}
         {end && [" until ", <Time time={end} />]}
       </div>
       {tuple && !isPast && <Copy label="Copy" text={factText(change) + (end ? ` until ${end}` : "")} />}

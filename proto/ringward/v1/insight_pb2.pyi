@@ -157,18 +157,20 @@ class ExplainResponse(_message.Message):
     def __init__(self, can: _Optional[_Union[_base_pb2.CheckResult, str]] = ..., sentence: _Optional[str] = ..., evidence: _Optional[_Iterable[_Union[Evidence, _Mapping[str, object]]]] = ..., changes: _Optional[_Iterable[_Union[ChangeSet, _Mapping[str, object]]]] = ..., obstacle: _Optional[str] = ..., tree: _Optional[_Union[Step, _Mapping[str, object]]] = ..., schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., cost: _Optional[_Union[Cost, _Mapping[str, object]]] = ..., text: _Optional[str] = ..., latest_schema_version: _Optional[str] = ..., revoked: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., events: _Optional[_Iterable[_Union[Event, _Mapping[str, object]]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., until_unknown: _Optional[bool] = ..., other_paths: _Optional[_Union[OtherPaths, str]] = ..., unknown_ids: _Optional[_Iterable[_Union[UnknownId, _Mapping[str, object]]]] = ..., blocking_rules: _Optional[_Iterable[_Union[Step, _Mapping[str, object]]]] = ..., request_change: _Optional[_Union[RequestChange, _Mapping[str, object]]] = ..., erased_subjects_missing: _Optional[bool] = ...) -> None: ...
 
 class Event(_message.Message):
-    __slots__ = ("kind", "tuple", "time", "author", "until")
+    __slots__ = ("kind", "tuple", "attribute", "time", "author", "until")
     KIND_FIELD_NUMBER: _ClassVar[int]
     TUPLE_FIELD_NUMBER: _ClassVar[int]
+    ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
     UNTIL_FIELD_NUMBER: _ClassVar[int]
     kind: EventKind
     tuple: _base_pb2.Tuple
+    attribute: _base_pb2.Attribute
     time: _timestamp_pb2.Timestamp
     author: Author
     until: _timestamp_pb2.Timestamp
-    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[EventKind, str]] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class UnknownId(_message.Message):
     __slots__ = ("entity", "similar_ids")
@@ -251,20 +253,22 @@ class Effect(_message.Message):
     def __init__(self, entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., granted: _Optional[bool] = ..., others: _Optional[bool] = ..., certain: _Optional[bool] = ...) -> None: ...
 
 class Change(_message.Message):
-    __slots__ = ("add", "tuple", "attribute", "replaces_start", "ends_at", "missing")
+    __slots__ = ("add", "tuple", "attribute", "replaces_start", "ends_at", "missing", "replaces")
     ADD_FIELD_NUMBER: _ClassVar[int]
     TUPLE_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     REPLACES_START_FIELD_NUMBER: _ClassVar[int]
     ENDS_AT_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
+    REPLACES_FIELD_NUMBER: _ClassVar[int]
     add: bool
     tuple: _base_pb2.Tuple
     attribute: _base_pb2.Attribute
     replaces_start: _timestamp_pb2.Timestamp
     ends_at: _timestamp_pb2.Timestamp
     missing: bool
-    def __init__(self, add: _Optional[bool] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., replaces_start: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., missing: _Optional[bool] = ...) -> None: ...
+    replaces: _base_pb2.Attribute
+    def __init__(self, add: _Optional[bool] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., replaces_start: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., missing: _Optional[bool] = ..., replaces: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ...) -> None: ...
 
 class Step(_message.Message):
     __slots__ = ("entity", "name", "can", "error", "excluded", "definition", "line", "evidence", "values", "steps", "left_out")
@@ -483,7 +487,7 @@ class HistoryResponse(_message.Message):
     def __init__(self, entries: _Optional[_Iterable[_Union[HistoryEntry, _Mapping[str, object]]]] = ..., continuous_token: _Optional[str] = ...) -> None: ...
 
 class HistoryEntry(_message.Message):
-    __slots__ = ("id", "time", "kind", "operation", "item", "tuple", "attribute", "author", "starts_at", "ends_at")
+    __slots__ = ("id", "time", "kind", "operation", "item", "tuple", "attribute", "author", "starts_at", "ends_at", "renamed_tuple", "renamed_attribute")
     ID_FIELD_NUMBER: _ClassVar[int]
     TIME_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -494,6 +498,8 @@ class HistoryEntry(_message.Message):
     AUTHOR_FIELD_NUMBER: _ClassVar[int]
     STARTS_AT_FIELD_NUMBER: _ClassVar[int]
     ENDS_AT_FIELD_NUMBER: _ClassVar[int]
+    RENAMED_TUPLE_FIELD_NUMBER: _ClassVar[int]
+    RENAMED_ATTRIBUTE_FIELD_NUMBER: _ClassVar[int]
     id: str
     time: _timestamp_pb2.Timestamp
     kind: HistoryKind
@@ -504,19 +510,23 @@ class HistoryEntry(_message.Message):
     author: Author
     starts_at: _timestamp_pb2.Timestamp
     ends_at: _timestamp_pb2.Timestamp
-    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., kind: _Optional[_Union[HistoryKind, str]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., item: _Optional[str] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., starts_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
+    renamed_tuple: _base_pb2.Tuple
+    renamed_attribute: _base_pb2.Attribute
+    def __init__(self, id: _Optional[str] = ..., time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., kind: _Optional[_Union[HistoryKind, str]] = ..., operation: _Optional[_Union[HistoryOperation, str]] = ..., item: _Optional[str] = ..., tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ..., author: _Optional[_Union[Author, _Mapping[str, object]]] = ..., starts_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., ends_at: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., renamed_tuple: _Optional[_Union[_base_pb2.Tuple, _Mapping[str, object]]] = ..., renamed_attribute: _Optional[_Union[_base_pb2.Attribute, _Mapping[str, object]]] = ...) -> None: ...
 
 class Author(_message.Message):
-    __slots__ = ("caller", "request_id", "reason", "bundle")
+    __slots__ = ("caller", "request_id", "reason", "bundle", "undo")
     CALLER_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     BUNDLE_FIELD_NUMBER: _ClassVar[int]
+    UNDO_FIELD_NUMBER: _ClassVar[int]
     caller: str
     request_id: str
     reason: str
     bundle: str
-    def __init__(self, caller: _Optional[str] = ..., request_id: _Optional[str] = ..., reason: _Optional[str] = ..., bundle: _Optional[str] = ...) -> None: ...
+    undo: bool
+    def __init__(self, caller: _Optional[str] = ..., request_id: _Optional[str] = ..., reason: _Optional[str] = ..., bundle: _Optional[str] = ..., undo: _Optional[bool] = ...) -> None: ...
 
 class CompareSchemaRequest(_message.Message):
     __slots__ = ("tenant_id", "schema", "schema_version", "time_limit_ms", "examples")

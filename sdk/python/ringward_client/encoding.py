@@ -104,6 +104,14 @@ def fact_of(holder: Any) -> Relationship | Attribute:
     return Relationship(f"{row.entity.type}:{row.entity.id}", row.relation, subject_of(row.subject))
 
 
+def evidence_of(evidence: Any) -> Relationship | Attribute:
+    """Return the value in an ``Evidence``; a relationship has its end."""
+    fact = fact_of(evidence)
+    if isinstance(fact, Relationship) and evidence.HasField("until"):
+        return replace(fact, ends_at=datetime.fromtimestamp(evidence.until.seconds, UTC))
+    return fact
+
+
 def attribute_of(item: Any) -> Attribute:
     """Return a ``base.v1.Attribute`` as a plain value."""
     return Attribute(f"{item.entity.type}:{item.entity.id}", item.attribute, value_of(item))

@@ -333,7 +333,7 @@ def explain(
     call = new_call(scope, "/ringward.v1.Insight/Explain", "ringward.v1.Explain", **fields)
     answer = yield from retried(call, read_policy, scope.read_budget)
     ensure_complete(scope, answer.can in (_ALLOWED, _DENIED), "a verdict")
-    evidence = tuple(map(encoding.fact_of, answer.evidence))
+    evidence = tuple(map(encoding.evidence_of, answer.evidence))
     return Explanation(answer.can == _ALLOWED, answer.sentence, answer.text, evidence)
 
 

@@ -15,6 +15,7 @@ import type {
   ChangeOptions,
   CheckOptions,
   ClientOptions,
+  ExplainOptions,
   LookupOptions,
   PageOptions,
   PlanCascadeOptions,
@@ -284,10 +285,10 @@ export class Client<S extends Schema = Schema> {
     subject: Subject<S>,
     permission: Permission<S, TypeOf<S, E>>,
     entity: E,
-    options: CheckOptions<S> = {},
+    options: ExplainOptions<S> = {},
   ): Promise<Explanation<S>> {
     const question = encode.question([subject, permission, entity]);
-    const call = this.#questions(options)("explain", question);
+    const call = this.#questions(options, "paths")("explain", { ...question, paths: encode.paths(options.paths) });
     if (deniesMissing([question])) {
       const sentence = `${subject} does not have ${permission} on ${entity}: the client denies a missing id.`;
       return { allowed: false, sentence, text: sentence, evidence: [] };
@@ -297,7 +298,7 @@ export class Client<S extends Schema = Schema> {
       allowed: decode.verdict(reply),
       sentence: reply.get("sentence").string(),
       text: reply.get("text").string(),
-      evidence: reply.get("evidence").list().map(decode.fact) as Explanation<S>["evidence"],
+      evidence: reply.get("evidence").list().map(decode.evidence) as Explanation<S>["evidence"],
     };
   }
 

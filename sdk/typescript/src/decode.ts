@@ -109,6 +109,12 @@ export function fact(reply: Reply): Relationship | Attribute {
   return reply.optional("tuple") ? relationship(reply) : attribute(reply.get("attribute"));
 }
 
+/** Reads a fact of an explanation. A relationship has its end. */
+export function evidence(reply: Reply): Relationship | Attribute {
+  const endsAt = reply.optional("until")?.date();
+  return { ...fact(reply), ...(endsAt && { endsAt }) };
+}
+
 export function relationship(reply: Reply): Relationship {
   const tuple = reply.get("tuple");
   return {

@@ -112,6 +112,11 @@ export function page({ size = 100, cursor }: { size?: unknown; cursor?: unknown 
   return { page_size: size, continuous_token: wellFormed(cursor ?? "", "cursor") };
 }
 
+export function paths(value: unknown = "shortest"): string {
+  if (value === "shortest" || value === "all") return `PATHS_${value.toUpperCase()}`;
+  throw new TypeError(`paths must be "shortest" or "all", got ${show(value)}`);
+}
+
 /** Returns a staleness bound in seconds, rounded down to a millisecond. */
 export function staleness(ms: unknown): string {
   if (typeof ms === "number" && Number.isFinite(ms) && ms >= 0) {

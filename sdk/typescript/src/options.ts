@@ -91,6 +91,11 @@ export interface CheckOptions<S extends Schema = Schema> extends ReadOptions {
   schemaVersion?: string | undefined;
 }
 
+export interface ExplainOptions<S extends Schema = Schema> extends CheckOptions<S> {
+  /** Whether `text` shows only the shortest path to the answer, which is the default, or all paths. */
+  paths?: "shortest" | "all" | undefined;
+}
+
 export interface LookupOptions<S extends Schema = Schema> extends CheckOptions<S> {
   /** TooMany is thrown beyond this number of values. A result is never truncated. */
   limit?: number | undefined;

@@ -8,8 +8,8 @@ import { listed, show, wellFormed, withKeys } from "./arguments.js";
 import { Client } from "./client.js";
 import { facts } from "./encode.js";
 import type { ClientOptions } from "./options.js";
-import type { Schema } from "./schema.js";
-import type { Fact } from "./values.js";
+import type { Entity, Schema } from "./schema.js";
+import { Everyone, type Fact, SubjectSet } from "./values.js";
 
 // Not RINGWARD_…: a node that a test starts by other means would refuse an unknown variable with that prefix.
 const ADDRESS_VARIABLE = "TEST_RINGWARD_ADDRESS";
@@ -36,14 +36,19 @@ export interface TestNode {
   stop(): Promise<void>;
 }
 
+type GroupText<S extends Schema> = `${Entity<S>}#${string}@${string}${`#${string}` | ":*"}`;
+
 export interface TestTenantOptions<S extends Schema = Schema>
   extends Omit<ClientOptions<S>, "address" | "addresses" | "tenant"> {
   /** The URL of a node. By default that of the shared node, which is in the variable TEST_RINGWARD_ADDRESS. */
   address?: string | undefined;
   /** The schema to store, in the schema language. The option `schema` only gives the client its types. */
   schemaText?: string | undefined;
-  /** Relationships and attributes. One that is given twice must have the same times or value. */
-  rows?: readonly NoInfer<Fact<S>>[] | undefined;
+  /**
+   * Relationships and attributes, or a text with one relationship on each line. One that is given twice must have the
+   * same times or value. Unlike in the client's methods, a text may name `team:dev#member` or `user:*`.
+   */
+  rows?: readonly NoInfer<Fact<S> | GroupText<S>>[] | string | undefined;
 }
 
 export interface TestTenant<S extends Schema = Schema> {
@@ -76,12 +81,21 @@ export async function newTenant<S extends Schema = Schema>(options: TestTenantOp
   const tenant = `test-${randomUUID()}`;
   const client = new Client<S>({ ...others, address, tenant, timeoutMs: others.timeoutMs ?? CALL_TIMEOUT_MS });
   if (schemaText !== undefined) await client.writeSchema(wellFormed(schemaText, "schemaText"));
-  const all = listed(rows) as Fact<S>[];
+  const given = typeof rows === "string" ? (rows.match(/\S(?:.*\S)?/g) ?? []) : listed(rows);
+  const all = given.map(withGroup) as Fact<S>[];
   refuseContradictions(all, others.schema);
   for (let start = 0; start < all.length; start += MAX_ROWS_PER_WRITE) {
     await client.write(all.slice(start, start + MAX_ROWS_PER_WRITE));
   }
   return { client, address, tenant };
+}
+
+/** Returns a row whose text names a group of subjects as an object, which the client takes. */
+function withGroup(row: unknown): unknown {
+  const parts = typeof row === "string" && /^([^#]+)#([^@]+)@(?:(\w+):\*|([^#]+)#(\w+))$/.exec(row);
+  if (!parts) return row;
+  const [, entity, relation, type, group = "", member = ""] = parts;
+  return { entity, relation, subject: type ? new Everyone(type) : new SubjectSet(group, member) };
 }
 
 /** Throws if two rows differ only in their times or value. Which of them counts would depend on the writes' boundaries. */

@@ -36,7 +36,7 @@ from ringward.history.facts import FactReader, FoundFact
 from ringward.model.attributes import Attribute
 from ringward.model.erasure import REDACTED
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, NotFound
-from ringward.model.history import HistoryFilter
+from ringward.model.history import UNDO_BUNDLE, HistoryFilter
 from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.renames.lineage import Lineage
 from ringward.model.snapshot import decode_snap_token, encode_snap_token
@@ -111,7 +111,7 @@ class UndoService:
         if not request.plan_id:
             raise InvalidRequest("Apply needs the plan_id of a plan; call Plan first", ErrorCode.VALIDATION)
         tenant = request.tenant_id
-        author = current_author()
+        author = current_author()._replace(bundle=UNDO_BUNDLE)
         prepared = await self._prepare(request)
         version = prepared.head.schema_version
         if request.plan_id.removesuffix(_MISSES_BANS) != prepared.selection.plan_id(version):

@@ -13,8 +13,8 @@ and nothing is written.
     formulas    evaluation.py runs checks on edited data, members.py builds formulas, search.py solves them
     allowed     witness.py finds the fewest facts
     denied      causes.py and barriers.py find what is missing or blocks; changes.py and rule_values.py propose
-                changes, and requests.py other context data; dependents.py and effects.py rank changes by what else
-                they grant, and restrictions.py finds what they lift for others
+                changes, and requests.py other context data, if rule_results.py finds that possible; dependents.py
+                and effects.py rank changes by what else they grant, and restrictions.py finds what they lift
     context     provenance.py finds authors and revocations, forecast.py coming starts and ends, unknown_ids.py typos
     output      sentences.py words the reason, steps.py builds the tree, text.py formats both
     drafts      replay/ evaluates recorded checks under another schema, and impact/ compares two schemas over all data

@@ -52,6 +52,7 @@ from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import LimitExceeded
 from ringward.model.snapshot import Snapshot
+from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import GraphReader
@@ -181,11 +182,11 @@ async def _denied(
     missing = missing_facts(members, place)
     confirmed = await confirmed_changes(evaluation, place, candidates)
     proposals = await ranked_proposals(evaluation, confirmed, list_ids, shows_all=shows_all)
-    explanation = replace(explanation, proposals=tuple(_with_missing(one, missing) for one in proposals))
+    explanation = replace(explanation, proposals=tuple(_with_present(one, members, missing) for one in proposals))
     has_narrow = bool(proposals) and not proposals[0].is_broad
     if request and (request.is_enough or not has_narrow):
         proposal = await _request_change(request, steps, list_ids)
-        explanation = replace(explanation, request_change=_with_missing(proposal, missing))
+        explanation = replace(explanation, request_change=_with_present(proposal, members, missing))
     if has_narrow:
         return explanation
     obstacle = _only_broad(members, request) if proposals else _obstacle(members, place, against, request)
@@ -227,8 +228,15 @@ async def _request_change(request: OtherRequest, steps: Steps, list_ids: ListIds
     return replace(proposals[0], rules=rules)
 
 
-def _with_missing(proposal: Proposal, missing: Collection[Fact]) -> Proposal:
-    return replace(proposal, missing=[one.fact for one in proposal.changes if one.adds and one.fact in missing])
+def _with_present(proposal: Proposal, members: Members, missing: Collection[Fact]) -> Proposal:
+    """Add which of a proposal's facts are missing now, and which values its attributes replace."""
+    added = [one.fact for one in proposal.changes if one.adds]
+    replaced: dict[Fact, Attribute] = {
+        fact: fact._replace(value=value)
+        for fact in added
+        if isinstance(fact, Attribute) and (value := members.values.get((EntityRef(*fact[:2]), fact.name)))
+    }
+    return replace(proposal, missing=[fact for fact in added if fact in missing], replaced=replaced)
 
 
 def _only_broad(members: Members, request: OtherRequest | None) -> str:

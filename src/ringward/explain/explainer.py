@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from ringward.api.headers import note_state
 from ringward.cluster.invoker.invoker import Invoker
@@ -121,7 +121,7 @@ class Explainer:
             explanation = await self._with_causes(request, state, explanation)
         dated = await self._dated_facts(request.check.tenant, state, explanation)
         known = {entity for one in _evidence_in(explanation) for entity in entities_in(one.fact)}
-        known.update(entity for event in explanation.events for entity in entities_in(event.relationship))
+        known.update(entity for event in explanation.events for entity in entities_in(event.fact))
         note_state(resolved.state)
         return replace(
             explanation,
@@ -162,8 +162,9 @@ class Explainer:
             explanation = await with_other_paths(evaluation, explanation)
         else:
             revoked = await revocations_of(state.history, evaluation, request, explanation, until=state.past)
-            events = [await event_of(state.history, entry) for entry in revoked]
-            explanation = replace(explanation, revoked=revoked, events=events)
+            events = [await event_of(state.history, fact, entry) for fact, entry in revoked.items()]
+            of_rows = [entry for fact, entry in revoked.items() if isinstance(fact, RelationTuple)]
+            explanation = replace(explanation, revoked=of_rows, events=events)
         if not await self._store.has_times(tenant, state.snapshot):
             return explanation
         return await self._with_forecast(request, state, explanation)
@@ -178,11 +179,11 @@ class Explainer:
         request_change = explanation.request_change
         proposed = [*explanation.proposals, *([request_change] if request_change else ())]
         added = [change.fact for proposal in proposed for change in proposal.changes if change.adds]
-        rows = [*(one.relationship for one in coming), *(fact for fact in added if isinstance(fact, RelationTuple))]
+        rows = [fact for fact in (*(one.fact for one in coming), *added) if isinstance(fact, RelationTuple)]
         periods = await self._store.schedule.read_periods(tenant, snapshot, rows)
         events = list(explanation.events)
         for event in coming:
-            row = event.relationship
+            row = cast(RelationTuple, event.fact)
             write = await entry_of_times(state.history, row, periods[row].ends_at, state.past)
             events.append(event._replace(author=write.author if write else None))
         return replace(

@@ -112,6 +112,7 @@ class Proposal:
         missing: The added facts whose absence counts against the check now. The others only make up for another
             change, as a direct grant does for a removed link.
         rules: What the request has to change besides.
+        replaced: For each added attribute that has a value now, the attribute with that value.
     """
 
     changes: Sequence[FactChange]
@@ -122,6 +123,7 @@ class Proposal:
     lifts: Sequence[str] = ()
     missing: Sequence[Fact] = ()
     rules: Sequence[RuleChange] = ()
+    replaced: Mapping[Fact, Attribute] = field(default_factory=dict)
 
 
 class Evidence(NamedTuple):
@@ -163,7 +165,7 @@ class EventKind(Enum):
 
 
 class Event(NamedTuple):
-    """The removal, start or end of a relationship.
+    """The removal of a fact, or the start or end of a relationship.
 
     Attributes:
         author: Who removed it, or set that time.
@@ -171,7 +173,7 @@ class Event(NamedTuple):
     """
 
     kind: EventKind
-    relationship: RelationTuple
+    fact: Fact
     time: datetime
     author: Author | None = None
     until: datetime | None = None
@@ -198,6 +200,11 @@ class UnknownId(NamedTuple):
 
     entity: EntityRef
     similar: Sequence[str]
+
+    def __str__(self) -> str:
+        """Return the finding as a sentence, with the similar ids."""
+        similar = " or ".join(f"{self.entity.type}:{one}" for one in self.similar)
+        return f"{self.entity} occurs in no relationship or attribute{similar and f'; did you mean {similar}?'}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -152,6 +152,7 @@ class Members:
     Attributes:
         read: The members whose formulas have been built.
         outcomes: The outcomes of those, and of the unread members that their formulas refer to.
+        values: The attributes that those formulas read; None for one that is not set.
     """
 
     def __init__(self, evaluation: ExplainEvaluation, *, evaluates: bool = True) -> None:
@@ -159,6 +160,7 @@ class Members:
         self.evaluates = evaluates
         self.read: dict[Place, ReadMember] = {}
         self.outcomes: dict[Place, Outcome] = {}
+        self.values: dict[Place, AttributeValue | None] = {}
 
     def __repr__(self) -> str:
         return f"<Members: {len(self.read)} read>"
@@ -337,10 +339,16 @@ class Members:
         for one in dict.fromkeys((*contextual, *admitted)):
             yield one, StoredFact(RelationTuple(*entity, relation, *one), holds=True, is_contextual=one in contextual)
 
+    def _value(self, entity: EntityRef, name: str, facts: Facts) -> AttributeValue | None:
+        """Return an attribute's value in the context or else in the store, and record it."""
+        value = self.evaluation.overlay.attributes.get(EntityAttribute(*entity, name)) or facts.attributes.get(name)
+        self.values[entity, name] = value
+        return value
+
     def _attribute(self, entity: EntityRef, name: str, facts: Facts) -> Formula:
         key = EntityAttribute(*entity, name)
         overlay = self.evaluation.overlay
-        value = overlay.attributes.get(key) or facts.attributes.get(name)
+        value = self._value(entity, name, facts)
         if value is not None and value.kind is not AttributeKind.BOOLEAN:
             # A value of another type makes the member fail. A StoredFact cannot, so refer to the member's outcome.
             return MemberOf((entity, name))
@@ -355,10 +363,7 @@ class Members:
     def _rule(self, name: str, arguments: tuple[str, ...], entity: EntityRef, facts: Facts) -> RuleResult:
         overlay = self.evaluation.overlay
         call = RuleLeaf.of(self.evaluation.plan.schema.rules[name], arguments)
-        values = (
-            (one, overlay.attributes.get(EntityAttribute(*entity, one)) or facts.attributes.get(one))
-            for one in arguments
-        )
+        values = ((one, self._value(entity, one, facts)) for one in arguments)
         attributes = [Attribute(*entity, one, value) for one, value in values if value is not None]
         try:
             outcome = ALLOWED if overlay.rule_holds(call, entity, facts.attributes) else DENIED

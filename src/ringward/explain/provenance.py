@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -20,13 +20,14 @@ from ringward.explain.explanation import (
     Fact,
     FactChange,
 )
+from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import InvalidRequest, LimitExceeded, NotFound
 from ringward.model.history import RENAME_CALLER, SCHEDULE_AUTHOR, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.periods import Period, time_at
 from ringward.model.renames.log import RenameLog
 from ringward.model.renames.names import NameTranslation
-from ringward.model.tuples import WILDCARD, RelationTuple
-from ringward.schema.admission import admit_tuple
+from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple
+from ringward.schema.admission import admit_row
 from ringward.storage.base import HistoryStore, StoredSince
 from ringward.storage.reads import Page, PageRequest
 
@@ -87,15 +88,18 @@ async def entry_of_times(
     return next((entry for entry in writes if entry.period.ends_at == ends_at), None)
 
 
-async def event_of(history: TenantHistory, deletion: HistoryEntry) -> Event:
-    """Return whether a deleted relationship was revoked, was cancelled or expired, and who decided that."""
-    row = cast(RelationTuple, deletion.item)
+async def event_of(history: TenantHistory, fact: Fact, deletion: HistoryEntry) -> Event:
+    """Return whether a deleted fact was revoked, was cancelled or expired, and who decided that.
+
+    Args:
+        fact: The entry's item, with the names of the explained schema version.
+    """
     starts_at, ends_at = deletion.period
     if deletion.author == SCHEDULE_AUTHOR and ends_at is not None:
-        write = await entry_of_times(history, row, ends_at, deletion.time)
-        return Event(EventKind.EXPIRED, row, time_at(ends_at), write.author if write else None)
+        write = await entry_of_times(history, cast(Fact, deletion.item), ends_at, deletion.time)
+        return Event(EventKind.EXPIRED, fact, time_at(ends_at), write.author if write else None)
     was_pending = starts_at is not None and time_at(starts_at) > deletion.time
-    return Event(EventKind.CANCELLED if was_pending else EventKind.REVOKED, row, deletion.time, deletion.author)
+    return Event(EventKind.CANCELLED if was_pending else EventKind.REVOKED, fact, deletion.time, deletion.author)
 
 
 async def _last_writes(
@@ -160,8 +164,10 @@ async def revocations_of(
     denial: Explanation,
     *,
     until: datetime | None,
-) -> Sequence[HistoryEntry]:
-    """Return deletions of relationships that together would allow a denied check; empty if none are found.
+) -> Mapping[Fact, HistoryEntry]:
+    """Return deleted facts that together would allow a denied check, with their entries; empty if none are found.
+
+    The facts have the names of the evaluation's schema, and the entries those that they were written with.
 
     A single one is preferred, the newest first. Otherwise deletions are undone from the newest on until the check is
     allowed, and those that are not needed are dropped.
@@ -171,15 +177,18 @@ async def revocations_of(
     former = {key: name for key, name in history.renames.successors().names.items() if key not in schema.reach}
     names = NameTranslation({**former, **history.renames.translation_for(schema).names})
     deleted = await _recent_deletions(history, denial, until, names)
+    deleted |= await _deleted_attributes(history, evaluation, denial, until, names)
     rows = [row for row in deleted if row not in request.without and _is_admitted(evaluation, row)]
     subject = request.question.subject
     own = (subject, subject._replace(id=WILDCARD))
     # Relationships of other subjects of the same type go last, so that the limit cuts them first.
-    rows.sort(key=lambda row: row.subject not in own and row.subject_type == subject.type)
+    rows.sort(
+        key=lambda row: isinstance(row, RelationTuple) and row.subject not in own and row.subject_type == subject.type
+    )
     del rows[_MAX_CANDIDATES:]
     for row in rows:
         if await _allows(evaluation, denial, [row]):
-            return [deleted[row]]
+            return {row: deleted[row]}
     for count in range(2, len(rows) + 1):
         needed = rows[:count]
         if await _allows(evaluation, denial, needed):
@@ -188,39 +197,64 @@ async def revocations_of(
                 fewer = [other for other in needed if other != row]
                 if await _allows(evaluation, denial, fewer):
                     needed = fewer
-            return [deleted[row] for row in needed]
-    return ()
+            return {row: deleted[row] for row in needed}
+    return {}
 
 
 async def _recent_deletions(
     history: TenantHistory, denial: Explanation, until: datetime | None, names: NameTranslation
-) -> dict[RelationTuple, HistoryEntry]:
+) -> dict[Fact, HistoryEntry]:
     """Return the last deletion of relationships of the subject and of the entities that were examined, newest first."""
     deletions = HistoryFilter(kinds=frozenset({ItemKind.RELATIONSHIP}), is_deletion=True, until=until)
     subject = denial.question.subject
-    entities = list(dict.fromkeys(step.entity for step in denial.tree.walk()))[:_MAX_ENTITIES]
     entries: list[HistoryEntry] = []
     for where in (
         replace(deletions, subject_type=subject.type, subject_id=subject.id),
-        *(replace(deletions, entity_type=entity.type, entity_id=entity.id) for entity in entities),
+        *(replace(deletions, entity_type=entity.type, entity_id=entity.id) for entity in _examined(denial)),
     ):
         entries += (await history.read(where)).items
-    newest: dict[RelationTuple, HistoryEntry] = {}
+    newest: dict[Fact, HistoryEntry] = {}
     for entry in sorted(entries, key=lambda entry: entry.time, reverse=True):
         if isinstance(entry.item, RelationTuple) and entry.author.caller != RENAME_CALLER:
             newest.setdefault(names.relation_tuple(entry.item), entry)
     return newest
 
 
-def _is_admitted(evaluation: ExplainEvaluation, row: RelationTuple) -> bool:
+async def _deleted_attributes(
+    history: TenantHistory,
+    evaluation: ExplainEvaluation,
+    denial: Explanation,
+    until: datetime | None,
+    names: NameTranslation,
+) -> dict[Fact, HistoryEntry]:
+    """Return the last values of the examined entities' attributes that were deleted, and not written again."""
+    types = evaluation.plan.schema.entities
+    last: dict[EntityAttribute, tuple[Attribute, HistoryEntry]] = {}
+    for entity in _examined(denial):
+        if entity.type not in types or not types[entity.type].attributes:
+            continue
+        where = HistoryFilter(*entity, kinds=frozenset({ItemKind.ATTRIBUTE}), until=until)
+        # A new value is a deletion and a write at one time, of which the write must count.
+        for entry in sorted((await history.read(where)).items, key=lambda entry: (entry.time, not entry.is_deletion)):
+            if isinstance(entry.item, Attribute) and entry.author.caller != RENAME_CALLER:
+                attribute = names.attribute(entry.item)
+                last[attribute.key] = attribute, entry
+    return {attribute: entry for attribute, entry in last.values() if entry.is_deletion}
+
+
+def _examined(denial: Explanation) -> Sequence[EntityRef]:
+    return list(dict.fromkeys(step.entity for step in denial.tree.walk()))[:_MAX_ENTITIES]
+
+
+def _is_admitted(evaluation: ExplainEvaluation, row: Fact) -> bool:
     try:
-        admit_tuple(evaluation.plan.schema, row)
+        admit_row(evaluation.plan.schema, row)
     except NotFound, InvalidRequest:  # the schema has changed since
         return False
     return True
 
 
-async def _allows(evaluation: ExplainEvaluation, denial: Explanation, rows: Iterable[RelationTuple]) -> bool:
+async def _allows(evaluation: ExplainEvaluation, denial: Explanation, rows: Iterable[Fact]) -> bool:
     restored = evaluation.changed([FactChange(adds=True, fact=row) for row in rows])
     with suppress(LimitExceeded):
         return await restored.outcomes([(denial.question.entity, denial.question.permission)]) == [ALLOWED]

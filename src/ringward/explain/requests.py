@@ -1,6 +1,6 @@
 """Finds the rules for which other context data would allow a denied check.
 
-No values are guessed. The search finds the rule calls that need another result, and a check that assumes these results
+No values are proposed. The search finds the rule calls that need another result, and a check that assumes these results
 confirms them.
 """
 
@@ -16,9 +16,11 @@ from ringward.explain.changes import ChangeLeaves, Changes, breadth_of, privileg
 from ringward.explain.evaluation import ExplainEvaluation, call_key
 from ringward.explain.explanation import FactChange
 from ringward.explain.members import Members, Place, RuleResult, StoredFact
+from ringward.explain.rule_results import may_have_result
 from ringward.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.tuples import EntityRef
+from ringward.schema.rules.cel_tree import tree_of
 
 _MAX_CANDIDATES = 6
 _HAS = re.compile(r"\bhas\b")
@@ -89,7 +91,7 @@ class _RequestLeaves(ChangeLeaves):
     def __init__(self, members: Members) -> None:
         super().__init__(members)
         self.rules: dict[_WantedResult, RuleResult] = {}
-        self._depends: dict[tuple[EntityRef, str], bool] = {}
+        self._is_possible: dict[_WantedResult, bool] = {}
 
     def fact(self, fact: StoredFact, *, wanted: bool) -> Sets:
         """Return the change that adds or removes a fact, unless it concerns others."""
@@ -100,12 +102,13 @@ class _RequestLeaves(ChangeLeaves):
         """Return the wanted result, if the request has a say in it."""
         if rule.outcome == (ALLOWED if wanted else DENIED):
             return NOTHING_NEEDED
-        call = (rule.entity, rule.name)
-        if call not in self._depends:
-            self._depends[call] = _depends_on_request(rule)
-        if not self._depends[call]:
+        result = _WantedResult(rule.entity, rule.name, wanted)
+        if result not in self._is_possible:
+            self._is_possible[result] = _depends_on_request(rule) and may_have_result(
+                tree_of(rule.call.rule.checked_expr), rule.values, wanted=wanted
+            )
+        if not self._is_possible[result]:
             return IMPOSSIBLE
-        result = _WantedResult(*call, wanted)
         self.rules[result] = rule
         return (frozenset((result,)),)
 

@@ -70,7 +70,7 @@ class Sentences:
         entity, name = place
         definition = schema.entities.get(entity.type)
         if definition is not None and name in definition.attributes:
-            return _unmarked(f"{name} is not set for {_marked(entity)}")
+            return _unmarked(self._not_true(place))
         lacks = _unmarked(self._lacks(place))
         if self._members.evaluation.subject.type not in schema.entities:
             return f"{lacks}, and the schema has no entity type {self._members.evaluation.subject.type!r}"
@@ -107,7 +107,7 @@ class Sentences:
             [self._exclusion(*one) for one in causes.exclusions],
             [self._missing_relations(causes.relations[:_MAX_RELATIONS])] if causes.relations else [],
             [self._rule(rule, entity) for rule in causes.rules],
-            [f"{name} is not set for {_marked(owner)}" for owner, name in causes.attributes],
+            [self._not_true(place) for place in causes.attributes],
             [f"{_marked(owner)} has no {name}" for owner, name in causes.links if owner not in named],
             [f"{self._subject} lacks {name} on {_marked(owner)}" for owner, name in causes.unread],
         ]
@@ -115,6 +115,13 @@ class Sentences:
         is_cut = len(causes.relations) > _MAX_RELATIONS or max(map(len, kinds)) > _MAX_CAUSES
         text = self._joined(clause for clauses in kinds for clause in clauses[:_MAX_CAUSES])
         return f"{text} (among others)" if is_cut else text
+
+    def _not_true(self, place: Place) -> str:
+        """Return the clause for a boolean attribute that is denied."""
+        state = "not true"
+        if place in self._members.values:
+            state = "not set" if self._members.values[place] is None else "false"
+        return f"{place[1]} is {state} for {_marked(place[0])}"
 
     def _exclusion(self, entity: EntityRef, operand: Formula) -> str:
         by = f" by {operand.name}" if isinstance(operand, Leaf) else ""

@@ -20,11 +20,11 @@ from ringward.explain.explanation import (
     Proposal,
     RuleChange,
     Step,
-    UnknownId,
 )
+from ringward.explain.rule_values import value_text
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
-from ringward.model.history import UNKNOWN_AUTHOR, Author
+from ringward.model.history import UNKNOWN_AUTHOR, Author, means_text
 from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import EntityRef, SubjectRef
 
@@ -55,9 +55,9 @@ def text_of(explanation: Explanation) -> str:
         rows = [_TreeLine(f"  {_symbol(tree, is_against=False)} {tree.name}", *_evidence(tree.evidence[:1], at))]
     rows += chain.from_iterable(_rows(tree, "  ", at, is_against=False))
     lines = [f"{explanation.verdict.name}  {explanation.sentence}", *_aligned(rows)]
-    lines += map(_unknown_line, explanation.unknown_ids)
+    lines += (f" Unknown: {one}" for one in explanation.unknown_ids)
     shown = {one.fact for one in explanation.witness}  # the tree already shows when these end
-    lines += (_event_line(event) for event in explanation.events if event.relationship not in shown)
+    lines += (_event_line(event) for event in explanation.events if event.fact not in shown)
     lines += _forecast_lines(explanation)
     lines += _proposal_lines(explanation)
     if explanation.latest_schema_version:
@@ -141,14 +141,9 @@ def _replaced_times(fact: Fact, period: Period, *, is_named: bool) -> str:
 
 def _change_text(change: FactChange, proposal: Proposal) -> str:
     """Format a change as ``ringward data write`` takes it, with the relationship's stored end."""
+    if before := proposal.replaced.get(change.fact):
+        return f"set {change.fact} in place of {value_text(before.value.value)}"
     return f"{change} {Period(None, proposal.periods.get(change.fact, ALWAYS).ends_at)}".rstrip()
-
-
-def _unknown_line(unknown: UnknownId) -> str:
-    similar = " or ".join(f"{unknown.entity.type}:{one}" for one in unknown.similar)
-    return (
-        f" Unknown: {unknown.entity} occurs in no relationship or attribute{similar and f'; did you mean {similar}?'}"
-    )
 
 
 def _event_line(event: Event) -> str:
@@ -156,7 +151,8 @@ def _event_line(event: Event) -> str:
     by = _by(event.author)
     if by and event.kind not in (EventKind.REVOKED, EventKind.CANCELLED):
         by = f", as written{by}"
-    return f"{event.kind.value:>8}: {event.relationship} on {_minute(event.time)} UTC{until}{by}"
+    label = "Deleted" if isinstance(event.fact, Attribute) else event.kind.value
+    return f"{label:>8}: {event.fact} on {_minute(event.time)} UTC{until}{by}"
 
 
 def _forecast_lines(explanation: Explanation) -> Iterator[str]:
@@ -259,7 +255,7 @@ def _evidence(evidence: Sequence[Evidence], at: datetime | None) -> tuple[str, s
 def _by(author: Author | None) -> str:
     """Return `` by CALLER through the bundle NAME: REASON``, without the parts that are unknown."""
     caller, _, reason, bundle = author or UNKNOWN_AUTHOR
-    return (caller and f" by {caller}") + (bundle and f" through the bundle {bundle}") + (reason and f": {reason}")
+    return (caller and f" by {caller}") + means_text(bundle) + (reason and f": {reason}")
 
 
 def _day(moment: datetime) -> str:

@@ -4,30 +4,55 @@ from __future__ import annotations
 
 from functools import partial
 
-from ringward.api.rpc.pages import copying, fill_page, page_request
+from ringward.api.rpc.pages import fill_page, page_request
 from ringward.convert import attribute_to_proto, period_to_proto, time_from_proto, time_to_proto, tuple_to_proto
+from ringward.history.renamed import RenamedHistory
 from ringward.model.attributes import Attribute
-from ringward.model.errors import ErrorCode, InvalidRequest
-from ringward.model.history import Author, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.history import UNDO_BUNDLE, Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from ringward.storage.base import HistoryStore
+from ringward.storage.base import Storage
+from ringward.storage.reads import PageRequest
 
 _MAX_PAGE_SIZE = 1000  # each entry may carry a reason of a kilobyte
+_ONE = PageRequest(1)
 _DELETIONS = {pb.HISTORY_OPERATION_WRITE: False, pb.HISTORY_OPERATION_DELETE: True}
 
 
-async def history_page(store: HistoryStore, request: pb.HistoryRequest) -> pb.HistoryResponse:
+async def history_page(storage: Storage, request: pb.HistoryRequest) -> pb.HistoryResponse:
     """Return a page of history entries, newest first.
 
     Raises:
         InvalidRequest: The filter or the continuous token is malformed.
+        NotFound: Nothing is known of the tenant.
     """
     wanted = page_request(min(request.page_size, _MAX_PAGE_SIZE), request.continuous_token)
+    tenant = request.tenant_id
+    where = _filter_of(request)
+    head = await storage.head(tenant)
+    renamed = RenamedHistory(storage.history, tenant, head.renames)
+
+    def fill(message: pb.HistoryEntry, entry: HistoryEntry) -> None:
+        message.CopyFrom(entry_to_proto(entry))
+        present = renamed.present_item(entry)
+        if isinstance(present, RelationTuple) and present != entry.item:
+            message.renamed_tuple.CopyFrom(tuple_to_proto(present))
+        elif isinstance(present, Attribute) and present != entry.item:
+            message.renamed_attribute.CopyFrom(attribute_to_proto(present))
+
     response = pb.HistoryResponse()
-    read = partial(store.read, request.tenant_id, _filter_of(request))
-    response.continuous_token = await fill_page(response.entries, read, wanted, copying(entry_to_proto))
+    response.continuous_token = await fill_page(response.entries, partial(renamed.read, where), wanted, fill)
+    if not (response.entries or head.schema_version):
+        await _ensure_known(storage, tenant)
     return response
+
+
+async def _ensure_known(storage: Storage, tenant: str) -> None:
+    """Raise NotFound unless a tenant is registered or has a history, since a mistyped id would read as "no changes"."""
+    if not (await storage.tenants.read(tenant) or (await storage.history.read(tenant, HistoryFilter(), _ONE)).items):
+        message = f"there is no tenant {tenant!r}: it is not registered, and has no schema and no history"
+        raise NotFound(message, ErrorCode.NOT_FOUND)
 
 
 def entry_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
@@ -52,7 +77,11 @@ def entry_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
 
 def author_to_proto(author: Author) -> pb.Author:
     """Return the message of an author."""
-    return pb.Author(caller=author.caller, request_id=author.request_id, reason=author.reason, bundle=author.bundle)
+    is_undo = author.bundle == UNDO_BUNDLE
+    bundle = "" if is_undo else author.bundle
+    return pb.Author(
+        caller=author.caller, request_id=author.request_id, reason=author.reason, bundle=bundle, undo=is_undo
+    )
 
 
 def _filter_of(request: pb.HistoryRequest) -> HistoryFilter:

@@ -133,7 +133,7 @@ class InsightService:
 
     async def history(self, request: pb.HistoryRequest) -> pb.HistoryResponse:
         """Return a page of the history; see ``history_page``."""
-        return await history_page(self._storage.history, request)
+        return await history_page(self._storage, request)
 
     @takes(_replay_request)
     async def replay(self, request: _ReplayBatch) -> pb.ReplayResponse:
@@ -204,7 +204,8 @@ def _deletion_to_proto(entry: HistoryEntry) -> pb.HistoryEntry:
 def _event_to_proto(event: Event) -> pb.Event:
     return pb.Event(
         kind=f"EVENT_KIND_{event.kind.name}",
-        tuple=tuple_to_proto(event.relationship),
+        tuple=tuple_to_proto(event.fact) if isinstance(event.fact, RelationTuple) else None,
+        attribute=None if isinstance(event.fact, RelationTuple) else attribute_to_proto(event.fact),
         time=time_to_proto(event.time),
         author=author_to_proto(event.author) if event.author else None,
         until=time_to_proto(event.until) if event.until else None,
@@ -277,7 +278,13 @@ def _change_to_proto(change: FactChange, proposal: Proposal) -> pb.Change:
             ends_at=ends_at,
             missing=is_missing,
         )
-    return pb.Change(add=change.adds, attribute=attribute_to_proto(change.fact), missing=is_missing)
+    before = proposal.replaced.get(change.fact)
+    return pb.Change(
+        add=change.adds,
+        attribute=attribute_to_proto(change.fact),
+        missing=is_missing,
+        replaces=attribute_to_proto(before) if before else None,
+    )
 
 
 def _step_to_proto(step: Step) -> pb.Step:

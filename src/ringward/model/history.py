@@ -41,6 +41,10 @@ RENAME_CALLER = "(rename)"
 """The caller in the entries of the rows that a rename copies or deletes; their request id is the schema version."""
 
 
+UNDO_BUNDLE = "(undo)"
+"""What the entries of an undo have in place of a bundle's name."""
+
+
 class ItemKind(IntEnum):
     """The kind of item that a change applies to.
 
@@ -82,6 +86,7 @@ class HistoryFilter:
 
     Attributes:
         relation: Also matches the name of an attribute.
+        other_relations: Further names that match in place of ``relation``.
         is_deletion: None selects both writes and deletions.
         since: The earliest time, inclusive.
         until: The latest time, inclusive.
@@ -101,6 +106,12 @@ class HistoryFilter:
     is_deletion: bool | None = None
     since: datetime | None = None
     until: datetime | None = None
+    other_relations: frozenset[str] = frozenset()
+
+
+def means_text(bundle: str) -> str:
+    """Return the words that follow a caller's name, such as `` through the bundle NAME``; empty if there are none."""
+    return " through an undo" if bundle == UNDO_BUNDLE else bundle and f" through the bundle {bundle}"
 
 
 def encode_reason(reason: str) -> str:

@@ -18,6 +18,7 @@ from ringward.api.observation.loop_meter import LoopMeter
 from ringward.api.observation.observation import CallObserver, Observation
 from ringward.api.observation.slow_calls import SlowCalls, SlowCheckKeeper
 from ringward.api.observation.traces import CallTraces
+from ringward.api.rest.console.routes import GrpcListener
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.playground import PlaygroundService
@@ -111,7 +112,8 @@ class NodeAssembly:
         observation = _observation(settings, services, resources, self._meter)
         api_context = ApiContext(services, resources.health, admission, observation)
         self.grpc_host = transports.clients(settings, api_context, resources.tls.get("grpc"))
-        self.rest_host = _rest_host(settings, api_context, resources.tls.get("http"))
+        grpc = partial(_listener_of, self.grpc_host, tls="grpc" in resources.tls)
+        self.rest_host = _rest_host(settings, api_context, resources.tls.get("http"), grpc)
 
         self._collections = CollectionCounts()
         self.collector = ShortCollections(self._checks.size_bytes)
@@ -273,7 +275,13 @@ def _observation(settings: NodeSettings, services: Services, resources: NodeReso
     return Observation(*observers)
 
 
-def _rest_host(settings: NodeSettings, api_context: ApiContext, tls: ListenerTls | None) -> RestHost | None:
+def _listener_of(host: GrpcHost, *, tls: bool) -> GrpcListener:
+    return GrpcListener(int(host.address.rpartition(":")[2]), tls)
+
+
+def _rest_host(
+    settings: NodeSettings, api_context: ApiContext, tls: ListenerTls | None, grpc: Callable[[], GrpcListener]
+) -> RestHost | None:
     if settings.http is None:
         return None
     return RestHost(
@@ -284,6 +292,7 @@ def _rest_host(settings: NodeSettings, api_context: ApiContext, tls: ListenerTls
         ssl_context=tls.http_context() if tls else None,
         connection_age_s=settings.connection_age_s,
         asks_for_tokens=settings.auth is not None,
+        grpc=grpc,
     )
 
 

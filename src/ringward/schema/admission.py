@@ -74,6 +74,15 @@ def admit_row(schema: CompiledSchema, row: RelationTuple | Attribute) -> None:
         admit_tuple(schema, row)
 
 
+def admit_subject_type(schema: CompiledSchema, subject_type: str, relation: str) -> None:
+    """Raise NotFound unless the schema has a type of subjects, such as ``user`` or ``team#member``."""
+    definition = _definition(schema, subject_type)
+    if relation and not definition.has_member(relation):
+        hint = did_you_mean(relation, (*definition.relations, *definition.permissions))
+        message = f"entity type {subject_type!r} has no relation or permission {relation!r}"
+        raise _unknown(message, hint, ErrorCode.RELATION_DEFINITION_NOT_FOUND)
+
+
 def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: RelationTuple | Attribute) -> None:
     """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban whose subject ``*`` is no wildcard.
 

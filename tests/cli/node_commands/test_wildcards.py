@@ -33,9 +33,11 @@ def test_lookup_prints_the_wildcard_with_its_exceptions(public):
     assert public("lookup", "doc:2#view@user").output == "user:ann\n"
 
 
-def test_lookup_lists_known_subjects_for_a_schema_without_wildcards(ringward):
-    ringward("data", "write", "document:1$public|boolean:true", "team:a#member@user:bob")
-    assert ringward("lookup", "document:1#view@user").output == "user:bob\n"
+def test_lookup_warns_of_an_ordinary_id_that_looks_like_everyone(ringward):
+    ringward("data", "write", "team:a#member@user:*")
+    found = ringward("lookup", "team:a#member@user")
+    assert found.stdout == "user:*\n"
+    assert "does not mean everyone" in found.stderr
 
 
 def test_schema_commands_keep_and_compare_wildcards(public):

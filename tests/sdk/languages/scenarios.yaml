@@ -327,6 +327,7 @@ scenarios:
   starts and ends:
     - write: {facts: [&ending {<<: *ann_owns, ends_at: 4000000000}, &later {<<: *bob_owns, starts_at: 3900000000}]}
     - {check: *ann, gives: true}
+    - {explain: *ann, gives: {evidence: [*ending]}}
     - {check: *bob, gives: false}
     - add: {facts: [{<<: *ann_owns, ends_at: 3950000000}]}
     - {relationships: *plan, gives: [*ending, {<<: *later, ends_at: null}]}

@@ -4605,7 +4605,8 @@ type Evidence struct {
 	//
 	//	*Evidence_Tuple
 	//	*Evidence_Attribute
-	Fact          isEvidence_Fact `protobuf_oneof:"fact"`
+	Fact          isEvidence_Fact        `protobuf_oneof:"fact"`
+	Until         *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4661,6 +4662,13 @@ func (x *Evidence) GetAttribute() *Attribute {
 		if x, ok := x.Fact.(*Evidence_Attribute); ok {
 			return x.Attribute
 		}
+	}
+	return nil
+}
+
+func (x *Evidence) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
 	}
 	return nil
 }
@@ -7004,10 +7012,11 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x05tuple\x18\x03 \x01(\v2\x18.ringward.goclient.TupleH\x00B\x06\n" +
 	"\x04kind\"@\n" +
 	"\x0eDecideResponse\x12.\n" +
-	"\aresults\x18\x01 \x03(\v2\x1d.ringward.goclient.ItemResult\"p\n" +
+	"\aresults\x18\x01 \x03(\v2\x1d.ringward.goclient.ItemResult\"\x9b\x01\n" +
 	"\bEvidence\x12)\n" +
 	"\x05tuple\x18\x01 \x01(\v2\x18.ringward.goclient.TupleH\x00\x121\n" +
-	"\tattribute\x18\x02 \x01(\v2\x1c.ringward.goclient.AttributeH\x00B\x06\n" +
+	"\tattribute\x18\x02 \x01(\v2\x1c.ringward.goclient.AttributeH\x00\x12)\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.TimestampB\x06\n" +
 	"\x04fact\"\x8c\x02\n" +
 	"\x0eExplainRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12C\n" +
@@ -7426,62 +7435,63 @@ var file_ringward_goclient_wire_proto_depIdxs = []int32{
 	89,  // 79: ringward.goclient.DecideResponse.results:type_name -> ringward.goclient.ItemResult
 	58,  // 80: ringward.goclient.Evidence.tuple:type_name -> ringward.goclient.Tuple
 	6,   // 81: ringward.goclient.Evidence.attribute:type_name -> ringward.goclient.Attribute
-	29,  // 82: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	19,  // 83: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
-	48,  // 84: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
-	13,  // 85: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
-	0,   // 86: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
-	77,  // 87: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
-	4,   // 88: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
-	58,  // 89: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
-	6,   // 90: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
-	108, // 91: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
-	108, // 92: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
-	80,  // 93: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
-	81,  // 94: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
-	84,  // 95: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
-	36,  // 96: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
-	48,  // 97: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
-	13,  // 98: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
-	72,  // 99: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
-	19,  // 100: ringward.goclient.Grant.entity:type_name -> ringward.goclient.Entity
-	48,  // 101: ringward.goclient.Grant.subject:type_name -> ringward.goclient.Subject
-	5,   // 102: ringward.goclient.Grant.effect:type_name -> ringward.goclient.Grant.Effect
-	108, // 103: ringward.goclient.Grant.starts_at:type_name -> google.protobuf.Timestamp
-	108, // 104: ringward.goclient.Grant.ends_at:type_name -> google.protobuf.Timestamp
-	0,   // 105: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
-	88,  // 106: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
-	29,  // 107: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	19,  // 108: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
-	48,  // 109: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
-	13,  // 110: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
-	87,  // 111: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
-	0,   // 112: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
-	61,  // 113: ringward.goclient.PermissionImpact.changes:type_name -> ringward.goclient.AccessChange
-	75,  // 114: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	75,  // 115: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	95,  // 116: ringward.goclient.PreviewApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	75,  // 117: ringward.goclient.PreviewApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	101, // 118: ringward.goclient.PreviewApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	6,   // 119: ringward.goclient.PreviewApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	108, // 120: ringward.goclient.PreviewApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	94,  // 121: ringward.goclient.PreviewResponse.results:type_name -> ringward.goclient.PermissionImpact
-	59,  // 122: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	100, // 123: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	58,  // 124: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	108, // 125: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	108, // 126: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	58,  // 127: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	108, // 128: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	108, // 129: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	108, // 130: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	0,   // 131: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
-	106, // 132: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
-	133, // [133:133] is the sub-list for method output_type
-	133, // [133:133] is the sub-list for method input_type
-	133, // [133:133] is the sub-list for extension type_name
-	133, // [133:133] is the sub-list for extension extendee
-	0,   // [0:133] is the sub-list for field type_name
+	108, // 82: ringward.goclient.Evidence.until:type_name -> google.protobuf.Timestamp
+	29,  // 83: ringward.goclient.ExplainRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	19,  // 84: ringward.goclient.ExplainRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 85: ringward.goclient.ExplainRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 86: ringward.goclient.ExplainRequest.context:type_name -> ringward.goclient.Context
+	0,   // 87: ringward.goclient.ExplainResponse.can:type_name -> ringward.goclient.CheckResult
+	77,  // 88: ringward.goclient.ExplainResponse.evidence:type_name -> ringward.goclient.Evidence
+	4,   // 89: ringward.goclient.FeedChange.operation:type_name -> ringward.goclient.FeedChange.Operation
+	58,  // 90: ringward.goclient.FeedChange.tuple:type_name -> ringward.goclient.Tuple
+	6,   // 91: ringward.goclient.FeedChange.attribute:type_name -> ringward.goclient.Attribute
+	108, // 92: ringward.goclient.FeedChange.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 93: ringward.goclient.FeedChange.ends_at:type_name -> google.protobuf.Timestamp
+	80,  // 94: ringward.goclient.FeedCommit.data_changes:type_name -> ringward.goclient.FeedChange
+	81,  // 95: ringward.goclient.FeedResponse.changes:type_name -> ringward.goclient.FeedCommit
+	84,  // 96: ringward.goclient.FeedResponse.start:type_name -> ringward.goclient.FeedStart
+	36,  // 97: ringward.goclient.FilterRequest.metadata:type_name -> ringward.goclient.PermissionLookupEntityRequestMetadata
+	48,  // 98: ringward.goclient.FilterRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 99: ringward.goclient.FilterRequest.context:type_name -> ringward.goclient.Context
+	72,  // 100: ringward.goclient.FilterResponse.condition:type_name -> ringward.goclient.Condition
+	19,  // 101: ringward.goclient.Grant.entity:type_name -> ringward.goclient.Entity
+	48,  // 102: ringward.goclient.Grant.subject:type_name -> ringward.goclient.Subject
+	5,   // 103: ringward.goclient.Grant.effect:type_name -> ringward.goclient.Grant.Effect
+	108, // 104: ringward.goclient.Grant.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 105: ringward.goclient.Grant.ends_at:type_name -> google.protobuf.Timestamp
+	0,   // 106: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	88,  // 107: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	29,  // 108: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	19,  // 109: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 110: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 111: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
+	87,  // 112: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
+	0,   // 113: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
+	61,  // 114: ringward.goclient.PermissionImpact.changes:type_name -> ringward.goclient.AccessChange
+	75,  // 115: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	75,  // 116: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	95,  // 117: ringward.goclient.PreviewApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	75,  // 118: ringward.goclient.PreviewApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	101, // 119: ringward.goclient.PreviewApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	6,   // 120: ringward.goclient.PreviewApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	108, // 121: ringward.goclient.PreviewApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	94,  // 122: ringward.goclient.PreviewResponse.results:type_name -> ringward.goclient.PermissionImpact
+	59,  // 123: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	100, // 124: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	58,  // 125: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	108, // 126: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 127: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	58,  // 128: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	108, // 129: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 130: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	108, // 131: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 132: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	106, // 133: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	134, // [134:134] is the sub-list for method output_type
+	134, // [134:134] is the sub-list for method input_type
+	134, // [134:134] is the sub-list for extension type_name
+	134, // [134:134] is the sub-list for extension extendee
+	0,   // [0:134] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }

@@ -40,6 +40,27 @@ describe("on the shared node", { concurrency: true }, () => {
     await assert.rejects(newTenant({ schema, schemaText, rows: ["document:1#ownr@user:ann"] }), /no relation 'ownr'/);
   });
 
+  test("rows may be one text, and may name groups", async () => {
+    const groups =
+      "entity user {} entity team { relation member @user } entity doc { relation viewer @user:* @team#member }";
+    const lines = ["doc:1#viewer@team:dev#member", "team:dev#member@user:ann", "doc:2#viewer@user:*"];
+    for (const rows of [lines, `\n  ${lines.join("\r\n\n  ")}\n`]) {
+      const { client } = await newTenant({ schemaText: groups, rows });
+      assert.ok(await client.check("user:ann", "viewer", "doc:1"));
+      assert.ok(await client.check("user:bob", "viewer", "doc:2"));
+    }
+  });
+
+  test("an explanation shows all paths on request", async () => {
+    const two =
+      "entity user {} entity doc { relation owner @user relation guest @user permission view = owner or guest }";
+    const { client } = await newTenant({ schemaText: two, rows: "doc:1#owner@user:ann\ndoc:1#guest@user:ann" });
+    const explain = async (paths?: "all") => (await client.explain("user:ann", "view", "doc:1", { paths })).text;
+    assert.equal((await explain()).match(/doc:1#/g)?.length, 1);
+    assert.equal((await explain("all")).match(/doc:1#/g)?.length, 2);
+    await assert.rejects(explain("every" as never), /"shortest" or "all"/);
+  });
+
   test("there may be more rows than one write takes", async () => {
     const rows = Array.from({ length: 2001 }, (_, id) => `document:${id}#owner@user:ann`);
     const { client } = await newTenant({ schemaText, rows });

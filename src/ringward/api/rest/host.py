@@ -24,7 +24,7 @@ from ringward.api.rest.authzen.exchange import DEFAULT_TENANT, AuthzenExchange
 from ringward.api.rest.authzen.routes import authzen_handlers
 from ringward.api.rest.calls import Binding, HttpCallContext, StreamCall, UnaryCall
 from ringward.api.rest.checks import RestChecks
-from ringward.api.rest.console.routes import console_routes
+from ringward.api.rest.console.routes import GrpcListener, console_routes
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
@@ -65,9 +65,10 @@ class RestHost:
         connection_age_s: After about this time a connection ends with its next response, as it does once the node is
             leaving.
         asks_for_tokens: Whether callers need a key or a token.
+        grpc: Describes the node's gRPC listener, once that has started.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - all but two are keywords
         self,
         api: ApiContext,
         settings: RestSettings,
@@ -77,12 +78,13 @@ class RestHost:
         ssl_context: ssl.SSLContext | None = None,
         connection_age_s: float = math.inf,
         asks_for_tokens: bool = False,
+        grpc: Callable[[], GrpcListener | None] = lambda: None,
     ) -> None:
         self._limits = TimeLimits()
         long_lines = LongLines(api.admission.memory.max_received)
         context = HttpCallContext(api.admission, self._limits, max_message_bytes, long_lines)
         router = _HttpRouter(
-            api, context, settings, is_encrypted=ssl_context is not None, asks_for_tokens=asks_for_tokens
+            api, context, settings, is_encrypted=ssl_context is not None, asks_for_tokens=asks_for_tokens, grpc=grpc
         )
         self._server = HttpServer(
             router.handle,
@@ -127,6 +129,7 @@ class _HttpRouter:
         *,
         is_encrypted: bool,
         asks_for_tokens: bool,
+        grpc: Callable[[], GrpcListener | None],
     ) -> None:
         self._routes: list[_RpcRoute] = []
         for endpoint in api.services.endpoints.values():
@@ -144,7 +147,7 @@ class _HttpRouter:
                 self._routes.append(_RpcRoute("POST", compile_path(template)[0], handler, AuthzenExchange))
         self._match_cached = lru_cache(_PATHS_REMEMBERED)(self._match)
         discovery = discovery_routes(settings.public_url, is_encrypted=is_encrypted)
-        console = console_routes(is_enabled=settings.console)
+        console = console_routes(is_enabled=settings.console, grpc=grpc)
         others = (*health_routes(api.health), *description_routes(), *console, *discovery)
         app = Starlette(
             # Starlette's routes pass no admission, so only those that the table of roles marks as public are served.

@@ -16,9 +16,9 @@ from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
 from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import say_line, warn
-from ringward.convert import period_from_proto
+from ringward.convert import period_from_proto, tuple_from_proto
 from ringward.model.errors import InvalidRequest
-from ringward.model.history import ItemKind
+from ringward.model.history import RENAME_CALLER, UNDO_BUNDLE, ItemKind, means_text
 from ringward.model.periods import text_of_time
 from ringward.model.times import WrittenTime
 from ringward.proto.ringward.v1 import insight_pb2 as pb
@@ -65,6 +65,8 @@ Examples:
 @output_option
 def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> None:
     """Print what was written (+) and deleted (-), newest first, with the time, the caller and the reason.
+
+    A row that a rename has copied to another name, or dropped under its former name, is marked with ~.
 
     TYPE:ID selects changes in which it is the entity or the subject. For PATTERN see `ringward data read --help`.
 
@@ -113,6 +115,11 @@ def cut_off_note(until: WrittenTime, last: datetime) -> str:
     )
 
 
+def caller_text(author: pb.Author) -> str:
+    """Return ``by CALLER``, with the bundle or the undo that made the change."""
+    return f"by {author.caller or 'an unknown caller'}{means_text(UNDO_BUNDLE if author.undo else author.bundle)}"
+
+
 def _request(
     *,
     pattern: str,
@@ -159,8 +166,12 @@ def _entries(node: NodeClient, request: pb.HistoryRequest) -> Iterator[pb.Histor
 def _line_of(entry: pb.HistoryEntry) -> str:
     time = entry.time.ToDatetime().isoformat(timespec="microseconds")
     sign = "-" if entry.operation == pb.HISTORY_OPERATION_DELETE else "+"
+    if entry.author.caller == RENAME_CALLER:
+        sign = "~"
     item = f"{_PREFIXES.get(entry.kind, '')}{entry.item} {period_from_proto(entry)}".rstrip()
-    line = f"{time}Z  {sign} {item}  by {entry.author.caller or 'an unknown caller'}"
-    if entry.author.bundle:
-        line += f" through the bundle {entry.author.bundle}"
+    if entry.HasField("renamed_tuple"):
+        item += f" (now named {tuple_from_proto(entry.renamed_tuple)})"
+    elif entry.HasField("renamed_attribute"):
+        item += f" (now named {entry.renamed_attribute.attribute})"
+    line = f"{time}Z  {sign} {item}  {caller_text(entry.author)}"
     return f"{line}: {entry.author.reason}" if entry.author.reason else line

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 from typing import Any
@@ -14,25 +13,22 @@ from google.protobuf.json_format import MessageToDict
 
 from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
+from ringward.cli.node_commands.asker import Asker
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list
 from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import warn
-from ringward.convert import checked_context_to_proto, context_to_proto
+from ringward.convert import checked_context_to_proto
 from ringward.model.attributes import Attribute
-from ringward.model.check import NO_CONTEXT, Context
+from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
-from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
-from ringward.proto.base.v1 import base_pb2
-from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.proto.ringward.v1.lookup_pb2 import Condition, FilterRequest, FilterResponse, LookupSubjectsResponse
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.proto.ringward.v1.lookup_pb2 import Condition
 from ringward.text.limits import parse_json
-from ringward.tools.client.connection import DEPTH, CallFailed, NodeClient
+from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataPattern, Stored, parse_stored
-from ringward.tools.client.pages import pages
 
 DENIED = 1
-
 
 _CHECK_EPILOG = """\b
 Examples:
@@ -116,13 +112,21 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
     A QUESTION is ENTITY#PERMISSION@SUBJECT, or a single one as three words, SUBJECT PERMISSION ENTITY; `-` reads one
     from each line of standard input.
     """
-    asker = _Asker.of(node, given)
+    asker = _asker_of(node, given)
     results: list[bool] = []
+    subject_types: set[tuple[str, str]] = set()
 
     def answers() -> Iterator[tuple[RelationTuple, str]]:
         for forms in _questions(texts):
             question, is_allowed = ask_first_known(forms, asker.answer)
             results.append(is_allowed)
+            # The verdict stays that of the node, since applications get the same.
+            if (kind := (question.subject_type, question.subject_relation)) not in subject_types:
+                subject_types.add(kind)
+                try:
+                    asker.ensure_subject_type(question)
+                except CallFailed as error:
+                    warn(str(error))
             yield question, "allowed" if is_allowed else "denied"
 
     print_each(
@@ -146,12 +150,12 @@ def lookup(node: NodeClient, texts: Sequence[str], output: str, **given: Any) ->
     QUESTION is ENTITY#PERMISSION@SUBJECT with an id left out, or the same as words: SUBJECT PERMISSION TYPE, TYPE
     PERMISSION ENTITY, or SUBJECT ENTITY.
 
-    If the schema has a wildcard and all but some subjects are allowed, the list is `user:*`, then `except user:ID`.
+    If all but some subjects are allowed, the list is `user:*`, then `except user:ID`.
 
-    Exit code: 0 on success, also if nothing is found; 2 on error.
+    Exit code: 0 on success, also if nothing is found; 2 on error, such as a type that the schema lacks.
     """
     try:
-        found = _run_lookup(_Asker.of(node, given), texts)
+        found = _run_lookup(_asker_of(node, given), texts)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
     if not print_list(found, text=str, value=str, output=output, state=partial(state_fields, node)):
@@ -185,7 +189,7 @@ def list_filter(node: NodeClient, texts: Sequence[str], columns: Sequence[str], 
     forms = [each for each in forms if not each.entity_id]
     if len(texts) not in (1, 3) or not forms:
         raise click.UsageError(f"expected a question such as document#view@user:ann, got {' '.join(texts)!r}")
-    response = ask_first_known(forms, partial(_Asker.of(node, given).filter, columns=columns))
+    response = ask_first_known(forms, partial(_asker_of(node, given).filter, columns=columns))
     is_replaced = node.deviations.is_token_replaced
     if given["snap_token"] not in ("", response.snap_token) and not is_replaced:
         warn("a filter always shows the newest state; --at only makes sure that it is not older than the token")
@@ -212,122 +216,12 @@ def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:
     raise CallFailed(f"the node sent the unknown operator {condition.operator}", grpc.StatusCode.UNIMPLEMENTED)
 
 
-@dataclass(frozen=True, slots=True)
-class _Asker:
-    """Sends checks and lookups to one node, with the same context and metadata each time.
-
-    Every call may raise CallFailed.
-    """
-
-    node: NodeClient
-    metadata: dict[str, Any]
-    context: base_pb2.Context | None
-
-    @classmethod
-    def of(cls, node: NodeClient, given: dict[str, Any]) -> _Asker:
-        """Create one from the values of the command's options."""
-        context = context_of(given["added"], given["data"])
-        metadata = {"schema_version": given["schema_version"], "snap_token": given["snap_token"], "depth": DEPTH}
-        node = node.at_snapshot() if given["snap_token"] else node
-        return cls(node, metadata, None if context == NO_CONTEXT else context_to_proto(context))
-
-    def answer(self, question: RelationTuple) -> tuple[RelationTuple, bool]:
-        """Return the question and whether it is allowed; the tuple's relation is the permission to check."""
-        request = pb.PermissionCheckRequest(
-            tenant_id=self.node.tenant,
-            metadata=pb.PermissionCheckRequestMetadata(**self.metadata),
-            entity=base_pb2.Entity(type=question.entity_type, id=question.entity_id),
-            permission=question.relation,
-            subject=_subject(question),
-            context=self.context,
-        )
-        answer = self.node.call("/base.v1.Permission/Check", request, pb.PermissionCheckResponse)
-        return question, answer.can == base_pb2.CHECK_RESULT_ALLOWED
-
-    def entities(self, asked: DataPattern) -> Iterator[str]:
-        """Yield the entities on which the subject has the permission."""
-        request = pb.PermissionLookupEntityRequest(
-            tenant_id=self.node.tenant,
-            metadata=pb.PermissionLookupEntityRequestMetadata(**self.metadata),
-            entity_type=asked.entity_type,
-            permission=asked.relation,
-            subject=_subject(asked),
-            context=self.context,
-        )
-        for page in pages(self.node, "/base.v1.Permission/LookupEntity", request, pb.PermissionLookupEntityResponse):
-            yield from (f"{asked.entity_type}:{entity_id}" for entity_id in page.entity_ids)
-
-    def filter(self, asked: DataPattern, columns: Sequence[str]) -> FilterResponse:
-        """Return the condition that selects the entities on which the subject has the permission."""
-        request = FilterRequest(
-            tenant_id=self.node.tenant,
-            metadata=pb.PermissionLookupEntityRequestMetadata(**self.metadata),
-            entity_type=asked.entity_type,
-            permission=asked.relation,
-            subject=_subject(asked),
-            context=self.context,
-            columns=columns,
-        )
-        return self.node.call("/ringward.v1.Lookup/Filter", request, FilterResponse)
-
-    def subjects(self, asked: DataPattern) -> Iterator[str]:
-        """Yield the subjects that have the permission on the entity, or a wildcard followed by its exceptions."""
-        reference = base_pb2.RelationReference(type=asked.subject_type, relation=asked.subject_relation)
-        request = pb.PermissionLookupSubjectRequest(
-            tenant_id=self.node.tenant,
-            metadata=pb.PermissionLookupSubjectRequestMetadata(**self.metadata),
-            entity=base_pb2.Entity(type=asked.entity_type, id=asked.entity_id),
-            permission=asked.relation,
-            subject_reference=reference,
-            context=self.context,
-        )
-        userset = f"#{asked.subject_relation}" if asked.subject_relation else ""
-        exact = pages(self.node, "/ringward.v1.Lookup/Subjects", request, LookupSubjectsResponse)
-        first = _first_page(exact)
-        # Fall back to the lookup of Permify's API, which lists only the subjects that occur in the data. Do so also if
-        # everyone is allowed but the schema declares no wildcard: `user:*` would then read as an ordinary id.
-        if first is None or (first.everyone and not first.has_wildcard):
-            known = pages(self.node, "/base.v1.Permission/LookupSubject", request, pb.PermissionLookupSubjectResponse)
-            yield from (f"{asked.subject_type}:{one}{userset}" for page in known for one in page.subject_ids)
-            return
-        rest = chain((first,), exact)
-        if not first.everyone:
-            yield from (f"{asked.subject_type}:{one}{userset}" for page in rest for one in page.subject_ids)
-            return
-        # Read all exceptions first: a failure must not leave the wildcard printed without them.
-        excluded = [one for page in rest for one in page.excluded_ids]
-        yield f"{asked.subject_type}:{WILDCARD}"
-        yield from (f"except {asked.subject_type}:{one}" for one in excluded)
-
-    def permissions(self, entity: EntityRef, subject: SubjectRef) -> Iterator[str]:
-        """Yield the permissions that the subject has on the entity, sorted by name."""
-        request = pb.PermissionSubjectPermissionRequest(
-            tenant_id=self.node.tenant,
-            metadata=pb.PermissionSubjectPermissionRequestMetadata(only_permission=True, **self.metadata),
-            entity=base_pb2.Entity(type=entity.type, id=entity.id),
-            subject=base_pb2.Subject(type=subject.type, id=subject.id, relation=subject.relation),
-            context=self.context,
-        )
-        method = "/base.v1.Permission/SubjectPermission"
-        results = self.node.call(method, request, pb.PermissionSubjectPermissionResponse).results
-        yield from sorted(name for name, result in results.items() if result == base_pb2.CHECK_RESULT_ALLOWED)
+def _asker_of(node: NodeClient, given: dict[str, Any]) -> Asker:
+    context = context_of(given["added"], given["data"])
+    return Asker.of(node, context, schema_version=given["schema_version"], snap_token=given["snap_token"])
 
 
-def _first_page(found: Iterator[LookupSubjectsResponse]) -> LookupSubjectsResponse | None:
-    """Return the first page, or None if a rule fails or the server is Permify, which lacks the call.
-
-    This call also evaluates rules for a subject that occurs in no data. If a rule fails only for that one, a lookup of
-    the stored subjects still succeeds.
-    """
-    try:
-        return next(found)
-    except CallFailed as error:
-        if error.code not in {grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.INVALID_ARGUMENT}:
-            raise
-        return None
-
-
-def _run_lookup(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
+def _run_lookup(asker: Asker, texts: Sequence[str]) -> Iterable[str]:
     """Run the lookup that the words ask for, and return its results.
 
     Raises:
@@ -345,7 +239,7 @@ def _run_lookup(asker: _Asker, texts: Sequence[str]) -> Iterable[str]:
             raise InvalidRequest(f"expected one question, got {' '.join(texts)!r}")
 
 
-def _look_up_ids(asker: _Asker, asked: DataPattern) -> Iterator[str]:
+def _look_up_ids(asker: Asker, asked: DataPattern) -> Iterator[str]:
     """Look up entities or subjects, depending on which id is left out."""
     if asked.relation and asked.subject_id and not asked.entity_id:
         found = asker.entities(asked)
@@ -356,7 +250,10 @@ def _look_up_ids(asker: _Asker, asked: DataPattern) -> Iterator[str]:
             f"expected a question such as document#view@user:ann or document:plan#view@user, got {asked}"
         )
     # Fetch the first page now, so that an unknown name fails while the other word order can still be tried.
-    return chain(list(islice(found, 1)), found)
+    first = list(islice(found, 1))
+    if not first:
+        asker.warn_of_unknown_ids(asked)
+    return chain(first, found)
 
 
 def parse_question[T](texts: Sequence[str], parse: Callable[[str], T]) -> Sequence[T]:
@@ -410,7 +307,3 @@ def _questions(texts: Sequence[str]) -> Iterator[Sequence[RelationTuple]]:
         except InvalidRequest as error:
             raise click.UsageError(str(error)) from error
     return ([question] for question in parse_texts(RelationTuple.parse, texts))
-
-
-def _subject(asked: RelationTuple | DataPattern) -> base_pb2.Subject:
-    return base_pb2.Subject(type=asked.subject_type, id=asked.subject_id, relation=asked.subject_relation)

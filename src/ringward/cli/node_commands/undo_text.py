@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ringward.cli.node_commands.history import caller_text
 from ringward.proto.ringward.v1 import undo_pb2 as pb
 from ringward.proto.ringward.v1.insight_pb2 import HISTORY_OPERATION_DELETE, Author
 from ringward.text.escapes import one_line
@@ -134,9 +135,7 @@ def _obstacle_text(row: pb.UndoRow) -> str:
 
 
 def _author_text(author: Author) -> str:
-    text = f"by {author.caller or 'an unknown caller'}"
-    if author.bundle:
-        text += f" through the bundle {author.bundle}"
+    text = caller_text(author)
     if author.request_id:
         text += f", request id {author.request_id}"
     return f"{text}: {author.reason}" if author.reason else text

@@ -20,7 +20,7 @@ class Constant:
 
     Attributes:
         text: The value of a string or bytes, decoded as far as possible.
-        number: The value of a number.
+        number: The value of a number or a boolean.
     """
 
     text: str | None
@@ -156,6 +156,15 @@ def context_paths(tree: Node) -> set[tuple[str, ...]]:
         if node in (Ident("context"), Ident(".context")):
             paths.add(tuple(keys[1:]))
     return paths
+
+
+def is_context_value(node: Node) -> bool:
+    """Return whether an expression only selects a value of ``context.data`` by constant keys."""
+    depth = 0
+    while selection := _selection(node):
+        node = selection[0]
+        depth += 1
+    return depth > 1 and node == Ident("context")
 
 
 def keys_beside_data(tree: Node) -> list[str]:

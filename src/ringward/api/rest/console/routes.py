@@ -5,13 +5,14 @@ They hold no data: the page calls the API with its user's key.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from hashlib import sha256
 from pathlib import Path
+from typing import NamedTuple
 
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import PlainTextResponse, RedirectResponse, Response
+from starlette.responses import JSONResponse, PlainTextResponse, RedirectResponse, Response
 from starlette.routing import BaseRoute, Route
 
 _FILES = Path(__file__).with_name("static")
@@ -33,7 +34,14 @@ _HEADERS = {
 }
 
 
-def console_routes(*, is_enabled: bool) -> Sequence[BaseRoute]:
+class GrpcListener(NamedTuple):
+    """How commands reach the node, which the console puts into those that it shows."""
+
+    port: int
+    tls: bool
+
+
+def console_routes(*, is_enabled: bool, grpc: Callable[[], GrpcListener | None]) -> Sequence[BaseRoute]:
     """Return the console's routes; if it is off, one route that says how to turn it on."""
     if not is_enabled:
         return (Route("/console", _say_disabled),)
@@ -42,6 +50,8 @@ def console_routes(*, is_enabled: bool) -> Sequence[BaseRoute]:
 
     async def send_file(request: Request) -> Response:
         name = request.path_params.get("file", "index.html")
+        if name == "grpc.json" and (listener := grpc()):
+            return JSONResponse(listener._asdict(), headers=_HEADERS)
         if name not in files:
             raise HTTPException(404)
         headers = {**_HEADERS, "ETag": tags[name]}

@@ -1,6 +1,6 @@
 // Lists who has access, page by page, and finds out through what. Used for the table and for its CSV.
 import { ApiError, DEPTH, hasStatus, Status } from "../api";
-import { csvName, factText, parseRef } from "../format";
+import { csvName, factText, parseRef, refText } from "../format";
 import {
   ALLOWED,
   type Event,
@@ -10,14 +10,16 @@ import {
   type Forecast,
   type Moment,
   type Paged,
+  type Ref,
   SOME_PATHS,
+  type UnknownId,
 } from "../messages";
 import type { CsvFile, Progress } from "../parts/download";
 import { ask, type Scope } from "../past";
 import type { Pair } from "./facts";
 import { conditionsOf, creditedFacts, orderedEvidence } from "./path";
 
-/** Either the entity or the subject is given; `type` is that of the other. data: context data as JSON. */
+/** Either the entity or the subject is given; `type` is that of the other, perhaps as `team#member`. data: context data as JSON. */
 export interface AccessQuery extends Scope {
   permission: string;
   type: string;
@@ -36,6 +38,8 @@ export interface AccessPage {
   everyone: boolean;
   next: string;
   moment?: Moment;
+  /** Set if the list is empty, and the given id occurs nowhere. */
+  unknown?: UnknownId;
 }
 
 /** The shortest path of a row, and when its answer ends over all paths. problem: why these are unknown. */
@@ -82,6 +86,31 @@ const commonFields = ({ permission, data }: AccessQuery) => ({
   context: { data: parseData(data) },
 });
 
+/** Reads `user` or `team#member`. */
+function subjectType(text: string): { type: string; relation?: string } {
+  const [, type, relation] = /^(\w+)(?:#(\w+))?$/.exec(text) ?? [];
+  if (!type) throw new ApiError(Status.invalid, `Write the type of subjects as user or team#member, not as "${text}".`);
+  return { type, relation };
+}
+
+const subjectOf = (type: string, id: string) => refText({ ...subjectType(type), id });
+
+/** A lookup of entities takes a subject of an unknown type for a stranger. A lookup of subjects refuses that type. */
+async function requireSubjectType(query: AccessQuery, { type, relation }: Ref, signal: AbortSignal) {
+  const body = { ...commonFields(query), entity: { type: query.type, id: "_" }, subject_reference: { type, relation } };
+  await ask(query, "subjects", { ...body, page_size: 1 }, signal).catch((error) => {
+    if (hasStatus(error, Status.notFound)) throw error;
+  });
+}
+
+/** The given entity or subject, if it occurs nowhere. Only a key with the role `insight` finds that out. */
+export async function unknownId(query: AccessQuery, signal: AbortSignal): Promise<UnknownId | undefined> {
+  const { type, entity = `${type}:*`, subject = subjectOf(type, "*") } = query;
+  const body = { ...commonFields(query), entity: parseRef(entity, "entity"), subject: parseRef(subject, "subject") };
+  const explanation = await ask<Explanation>(query, "explain", body, signal).catch(() => undefined);
+  return explanation?.unknown_ids[0];
+}
+
 export async function listAccess(
   query: AccessQuery,
   token: string,
@@ -92,14 +121,17 @@ export async function listAccess(
   const common = { ...commonFields(query), page_size: size, continuous_token: token };
   if (entity) {
     type Subjects = Paged & { everyone: boolean; subject_ids: string[]; excluded_ids: string[] };
-    const body = { ...common, entity: parseRef(entity, "entity"), subject_reference: { type } };
+    const body = { ...common, entity: parseRef(entity, "entity"), subject_reference: subjectType(type) };
     const page = await ask<Subjects>(query, "subjects", body, signal);
     const ids = page.everyone ? page.excluded_ids : page.subject_ids;
-    const rows = ids.map((id) => ({ subject: `${type}:${id}`, entity, isAllowed: !page.everyone }));
-    if (page.everyone && !token) rows.unshift({ subject: `${type}:*`, entity, isAllowed: true });
+    const rows = ids.map((id) => ({ subject: subjectOf(type, id), entity, isAllowed: !page.everyone }));
+    if (page.everyone && !token) rows.unshift({ subject: subjectOf(type, "*"), entity, isAllowed: true });
     return { rows, everyone: page.everyone, next: page.continuous_token, moment: page.moment };
   }
   const body = { ...common, subject: parseRef(subject, "subject"), entity_type: type };
+  if (type.includes("#"))
+    throw new ApiError(Status.invalid, `Write the type of entities without a relation, not as "${type}".`);
+  if (!token) await requireSubjectType(query, body.subject, signal);
   const page = await ask<Paged & { entity_ids: string[] }>(query, "lookup_entity", body, signal);
   const rows = page.entity_ids.map((id) => ({ subject, entity: `${type}:${id}`, isAllowed: true }));
   return { rows, everyone: false, next: page.continuous_token, moment: page.moment };
@@ -176,11 +208,11 @@ export async function accessFile(
 }
 
 function grantCells(grant: Grant, isAllowed: boolean): string[] {
-  const { facts, credited, until, until_unknown: isUnknown, other_paths: otherPaths, problem = "" } = grant;
+  const { facts, conditions, credited, until, until_unknown: isUnknown, other_paths: otherPaths, problem = "" } = grant;
   const distinct = (some: Evidence[], text: (fact: Evidence) => string | undefined) =>
     [...new Set(some.flatMap((fact) => text(fact) || []))].join("\n");
   return [
-    distinct(facts, factText),
+    conditions.map((path) => path.map(factText).join("\n")).join("\nand\n"),
     distinct(credited, ({ author }) => author?.caller),
     distinct(credited, ({ author }) => author?.reason),
     isUnknown ? "unknown" : (until ?? ""),
