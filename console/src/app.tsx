@@ -9,6 +9,7 @@ import { go, href, PAST_VIEWS, type Route, useRoute } from "./route";
 import { Access } from "./views/access";
 import { Cluster } from "./views/cluster";
 import { Decisions } from "./views/decisions";
+import { Grants } from "./views/grants";
 import { History } from "./views/history";
 import { hasPlaygroundEdits, Playground } from "./views/playground";
 import { Schema } from "./views/schema";
@@ -18,6 +19,7 @@ const DEFAULT_TENANT = "t1";
 const VIEWS = new Map<string, [title: string, view: FunctionComponent<Route>]>([
   ["why", ["Why?", Why]],
   ["access", ["Access", Access]],
+  ["grants", ["Grants", Grants]],
   ["decisions", ["Decisions", Decisions]],
   ["history", ["History", History]],
   ["schema", ["Schema", Schema]],

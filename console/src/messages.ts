@@ -155,6 +155,29 @@ export interface Explanation extends Forecast {
   at: string | null;
 }
 
+/** A relationship, or else a condition, that reaches a permission. */
+export interface ListedGrant {
+  entity: Ref;
+  relation: string;
+  subject: Ref | null;
+  condition: string;
+  effect: string;
+  direct: boolean;
+  /** Relationships as text, from the entity of the request on. */
+  chain: string[];
+  starts_at: string | null;
+  ends_at: string | null;
+  partial: boolean;
+  bannable: boolean;
+  required: boolean;
+}
+
+export interface GrantsPage extends Paged {
+  grants: ListedGrant[];
+  can: string;
+  schema_version: string;
+}
+
 export interface Replayed {
   can: string;
   error: string;

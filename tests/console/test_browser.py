@@ -263,8 +263,8 @@ async def test_long_ids_are_shortened_and_are_whole_on_hover_and_when_copied(ser
 async def test_empty_states(show, page):
     for view, title in {
         "schema?tenant=empty": "This tenant has no schema",
-        "history?tenant=empty": "No changes",
-        "access?entity=document:none&type=user&permission=view": "No access",
+        "history?caller=nobody": "No changes",
+        "access?entity=document:budget&type=folder&permission=view": "No access",
         "nowhere": "There is no such view",
     }.items():
         await show(view)

@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.extended, pytest.mark.asyncio(loop_scope="module")]
 WHY = "why?subject=user:ann&permission=viewer&entity=doc:plan"
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
+@pytest_asyncio.fixture(loop_scope="module")
 async def issuer():
     async with running_issuer(RSA) as running:
         yield running
@@ -31,7 +31,7 @@ def token_of(issuer, *roles, key=RSA, tenants=("acme",), **claims):
     return key.sign(issuer.claims(scope=scope, tenants=tenants, **claims))
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
+@pytest_asyncio.fixture(loop_scope="module")
 async def console(issuer):
     """The console of a node whose tenants `acme` and `other` have a grant each."""
     auth = replace(oidc(issuer), roles=frozenset(), roles_claim="scope", tenants_claim="tenants")

@@ -94,14 +94,20 @@ async def test_the_graph_has_each_relation_once(visit, page):
     await expect(page.locator("svg text").filter(has_text="locked")).to_have_text(["holder, locked"])
 
 
+async def enter_draft(page, text):
+    await page.get_by_role("textbox", name="Draft").press("ControlOrMeta+a")
+    await page.keyboard.press("Delete")
+    await page.keyboard.insert_text(text)
+
+
 @pytest.mark.parametrize("draft", [AFTER, BEFORE], ids=["finishes", "goes back"])
 async def test_a_draft_that_ends_the_rename_changes_no_access(visit, page, draft):
     await visit("schema?tab=draft", DURING)
     await expect(card(page, "Validation")).to_contain_text("Compiles")
     async with page.expect_response(
-        lambda response: "schemas/compare" in response.url and "renamed" not in response.request.post_data
+        lambda response: "schemas/compare" in response.url and response.request.post_data_json["schema"] == draft
     ):
-        await page.get_by_role("textbox", name="Draft").fill(draft)
+        await enter_draft(page, draft)
     await expect(card(page, "Validation")).to_contain_text("No stored row stops or starts counting")
     await expect(card(page, "Who gains and who loses")).to_contain_text("Unchanged")
     await expect(card(page, "Who gains and who loses").locator(".bad, .warn")).to_have_count(0)
@@ -109,7 +115,7 @@ async def test_a_draft_that_ends_the_rename_changes_no_access(visit, page, draft
 
 async def test_the_old_schema_as_a_draft_is_refused_with_the_way_back(visit, page):
     await visit("schema?tab=draft", DURING, AFTER)
-    await page.get_by_role("textbox", name="Draft").fill(BEFORE)
+    await enter_draft(page, BEFORE)
     await expect(card(page, "Who gains and who loses")).to_contain_text("The node refuses this")
     await expect(card(page, "Who gains and who loses")).to_contain_text("To rename it back")
     await expect(page.get_by_text("Something went wrong")).to_have_count(0)

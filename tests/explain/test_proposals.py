@@ -123,7 +123,7 @@ def test_lowering_an_age_rating_is_never_the_advice():
     ]
     assert advice("user:kid watch movie:1", **options)[:6] == [
         *other_request,
-        "Broader: add movie:1$rating|integer:12",
+        "Broader: set movie:1$rating|integer:12 in place of 18",
         "relaxes the restriction old_enough(rating) for others too",
         "changes rating of movie:1 for everybody",
         "user:kid also gains preview on movie:1",

@@ -163,8 +163,9 @@ class Explainer:
         else:
             revoked = await revocations_of(state.history, evaluation, request, explanation, until=state.past)
             events = [await event_of(state.history, fact, entry) for fact, entry in revoked.items()]
-            of_rows = [entry for fact, entry in revoked.items() if isinstance(fact, RelationTuple)]
-            explanation = replace(explanation, revoked=of_rows, events=events)
+            # ``revoked`` has only relationships, which must be enough to allow the check.
+            is_enough = all(isinstance(fact, RelationTuple) for fact in revoked)
+            explanation = replace(explanation, revoked=[*revoked.values()] if is_enough else [], events=events)
         if not await self._store.has_times(tenant, state.snapshot):
             return explanation
         return await self._with_forecast(request, state, explanation)

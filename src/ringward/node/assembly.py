@@ -18,7 +18,7 @@ from ringward.api.observation.loop_meter import LoopMeter
 from ringward.api.observation.observation import CallObserver, Observation
 from ringward.api.observation.slow_calls import SlowCalls, SlowCheckKeeper
 from ringward.api.observation.traces import CallTraces
-from ringward.api.rest.console.routes import GrpcListener
+from ringward.api.rest.console.routes import CommandPort
 from ringward.api.rest.host import RestHost
 from ringward.api.rpc.inspect import InspectService
 from ringward.api.rpc.playground import PlaygroundService
@@ -112,7 +112,7 @@ class NodeAssembly:
         observation = _observation(settings, services, resources, self._meter)
         api_context = ApiContext(services, resources.health, admission, observation)
         self.grpc_host = transports.clients(settings, api_context, resources.tls.get("grpc"))
-        grpc = partial(_listener_of, self.grpc_host, tls="grpc" in resources.tls)
+        grpc = partial(_command_port_of, self.grpc_host, tls="grpc" in resources.tls)
         self.rest_host = _rest_host(settings, api_context, resources.tls.get("http"), grpc)
 
         self._collections = CollectionCounts()
@@ -275,12 +275,12 @@ def _observation(settings: NodeSettings, services: Services, resources: NodeReso
     return Observation(*observers)
 
 
-def _listener_of(host: GrpcHost, *, tls: bool) -> GrpcListener:
-    return GrpcListener(int(host.address.rpartition(":")[2]), tls)
+def _command_port_of(host: GrpcHost, *, tls: bool) -> CommandPort:
+    return CommandPort(int(host.address.rpartition(":")[2]), tls)
 
 
 def _rest_host(
-    settings: NodeSettings, api_context: ApiContext, tls: ListenerTls | None, grpc: Callable[[], GrpcListener]
+    settings: NodeSettings, api_context: ApiContext, tls: ListenerTls | None, grpc: Callable[[], CommandPort]
 ) -> RestHost | None:
     if settings.http is None:
         return None

@@ -142,7 +142,10 @@ EVERY_WAY = pytest.mark.parametrize(
 
 
 def test_the_table_lists_exactly_what_is_served():
-    routes = {route.path for route in (*health_routes(None), *description_routes(), *console_routes(is_enabled=True))}
+    routes = {
+        route.path
+        for route in (*health_routes(None), *description_routes(), *console_routes(is_enabled=True, grpc=lambda: None))
+    }
     routes |= {*AUTHZEN_PATHS, *(route.path for route in discovery_routes("", is_encrypted=False))}
     builtin = {name for name in REQUIREMENTS if name.startswith("/grpc.")}
     assert set(REQUIREMENTS) == {rpc.name for rpc in RPCS} | routes | builtin

@@ -24,7 +24,7 @@ from ringward.api.rest.authzen.exchange import DEFAULT_TENANT, AuthzenExchange
 from ringward.api.rest.authzen.routes import authzen_handlers
 from ringward.api.rest.calls import Binding, HttpCallContext, StreamCall, UnaryCall
 from ringward.api.rest.checks import RestChecks
-from ringward.api.rest.console.routes import GrpcListener, console_routes
+from ringward.api.rest.console.routes import CommandPort, console_routes
 from ringward.api.rest.description import description_routes
 from ringward.api.rest.exchange import RPC_HEADERS, ErrorResponse, Exchange, PathFields
 from ringward.api.rest.health import health_routes
@@ -78,7 +78,7 @@ class RestHost:
         ssl_context: ssl.SSLContext | None = None,
         connection_age_s: float = math.inf,
         asks_for_tokens: bool = False,
-        grpc: Callable[[], GrpcListener | None] = lambda: None,
+        grpc: Callable[[], CommandPort | None] = lambda: None,
     ) -> None:
         self._limits = TimeLimits()
         long_lines = LongLines(api.admission.memory.max_received)
@@ -129,7 +129,7 @@ class _HttpRouter:
         *,
         is_encrypted: bool,
         asks_for_tokens: bool,
-        grpc: Callable[[], GrpcListener | None],
+        grpc: Callable[[], CommandPort | None],
     ) -> None:
         self._routes: list[_RpcRoute] = []
         for endpoint in api.services.endpoints.values():

@@ -60,7 +60,6 @@ class Asker:
 
     def entities(self, asked: DataPattern) -> Iterator[str]:
         """Yield the entities on which the subject has the permission."""
-        self.ensure_subject_type(asked)
         request = pb.PermissionLookupEntityRequest(
             tenant_id=self.node.tenant,
             metadata=pb.PermissionLookupEntityRequestMetadata(**self.metadata),
@@ -69,12 +68,14 @@ class Asker:
             subject=_subject(asked),
             context=self.context,
         )
-        for page in pages(self.node, "/base.v1.Permission/LookupEntity", request, pb.PermissionLookupEntityResponse):
+        found = pages(self.node, "/base.v1.Permission/LookupEntity", request, pb.PermissionLookupEntityResponse)
+        first = next(found)
+        self.ensure_subject_type(asked)
+        for page in chain((first,), found):
             yield from (f"{asked.entity_type}:{entity_id}" for entity_id in page.entity_ids)
 
     def filter(self, asked: DataPattern, columns: Sequence[str]) -> FilterResponse:
         """Return the condition that selects the entities on which the subject has the permission."""
-        self.ensure_subject_type(asked)
         request = FilterRequest(
             tenant_id=self.node.tenant,
             metadata=pb.PermissionLookupEntityRequestMetadata(**self.metadata),
@@ -84,7 +85,9 @@ class Asker:
             context=self.context,
             columns=columns,
         )
-        return self.node.call("/ringward.v1.Lookup/Filter", request, FilterResponse)
+        response = self.node.call("/ringward.v1.Lookup/Filter", request, FilterResponse)
+        self.ensure_subject_type(asked)
+        return response
 
     def subjects(self, asked: DataPattern) -> Iterator[str]:
         """Yield the subjects that have the permission on the entity, or a wildcard followed by its exceptions."""
@@ -134,7 +137,7 @@ class Asker:
         try:
             self.node.call(_SUBJECTS, request, LookupSubjectsResponse)
         except CallFailed as error:
-            # The question itself reports all other errors.
+            # The question itself was answered, so any other error is of this lookup alone.
             names = (asked.subject_type, asked.subject_relation)
             if error.reason.endswith("_NOT_FOUND") and any(repr(name) in str(error) for name in names):
                 raise

@@ -34,14 +34,14 @@ _HEADERS = {
 }
 
 
-class GrpcListener(NamedTuple):
+class CommandPort(NamedTuple):
     """How commands reach the node, which the console puts into those that it shows."""
 
     port: int
     tls: bool
 
 
-def console_routes(*, is_enabled: bool, grpc: Callable[[], GrpcListener | None]) -> Sequence[BaseRoute]:
+def console_routes(*, is_enabled: bool, grpc: Callable[[], CommandPort | None]) -> Sequence[BaseRoute]:
     """Return the console's routes; if it is off, one route that says how to turn it on."""
     if not is_enabled:
         return (Route("/console", _say_disabled),)

@@ -1,0 +1,212 @@
+// The view "Grants": the grants and bans that reach a permission on an entity, or those that give one subject access.
+import { useState } from "preact/hooks";
+import { call, DEPTH, tenantPath } from "../api";
+import { entityText, parseRef, refText, typeOf } from "../format";
+import { useLoad, usePages } from "../loading";
+import { ALLOWED, type GrantsPage, type ListedGrant } from "../messages";
+import { Field, Form } from "../parts/fields";
+import { Card, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
+import { Await, ContextHint, Notice } from "../parts/states";
+import { go, href, isSame, type Params, type Route } from "../route";
+import { type Entities, readEntities, useSuggestions } from "../schema";
+import { parseData } from "./access-list";
+import { FactWords, Name, preposition } from "./facts";
+
+const PAGE_SIZE = 50;
+const COLUMNS = ["Effect", "Relationship or condition", "Reaches it", "Period", "Limits"];
+
+/** tone: only a ban has one, since a listed grant may be overruled. */
+const EFFECTS: Record<string, { name: string; tone?: string; overruled: string }> = {
+  EFFECT_GRANT: { name: "Grant", overruled: "A ban can overrule it." },
+  EFFECT_BAN: { name: "Ban", tone: "bad", overruled: "An exception can lift it." },
+  EFFECT_EXCEPTION: { name: "Exception", overruled: "A further ban can overrule it." },
+};
+
+export function Grants({ tenant, params }: Route) {
+  const [attempt, setAttempt] = useState(0);
+  const { refs, members, version } = useSuggestions(tenant);
+  const submit = (values: Params) => {
+    go("grants", tenant, values);
+    if (isSame(values, params)) setAttempt(attempt + 1);
+  };
+  return (
+    <>
+      <Form params={params} action="List" onSubmit={submit}>
+        {(bind, values) => (
+          <>
+            <Field label="Entity" placeholder="type:id" required suggest={refs} version={version} {...bind("entity")} />
+            <Field
+              label="Permission"
+              required
+              suggest={members(typeOf(values.entity))}
+              version={version}
+              {...bind("permission")}
+            />
+            <Field
+              label="Subject"
+              placeholder="type:id, optional"
+              suggest={refs}
+              version={version}
+              {...bind("subject")}
+            />
+            <Field label="Context data" placeholder="JSON, optional" {...bind("data")} />
+          </>
+        )}
+      </Form>
+      {params.entity && params.permission ? (
+        <GrantList key={JSON.stringify([params, attempt])} {...{ tenant, params }} />
+      ) : (
+        <Notice title="See where access comes from">
+          <p>Choose an entity and a permission. Add a subject to see only the grants that give it access.</p>
+        </Notice>
+      )}
+    </>
+  );
+}
+
+async function listGrants(tenant: string, params: Params, token: string, signal: AbortSignal) {
+  const body = {
+    metadata: { depth: DEPTH },
+    entity: parseRef(params.entity ?? "", "entity"),
+    permission: params.permission,
+    subject: params.subject ? parseRef(params.subject, "subject") : undefined,
+    context: { data: parseData(params.data) },
+    page_size: PAGE_SIZE,
+    continuous_token: token,
+  };
+  const page = await call<GrantsPage>(tenantPath(tenant, "permissions/grants"), body, signal);
+  // Only the schema says whether `*` means everyone, or is an ordinary id.
+  const hasStar = page.grants.some(({ subject }) => subject?.id === "*");
+  const entities: Entities = hasStar ? await readEntities(tenant, page.schema_version, signal) : new Map();
+  return { ...page, entities };
+}
+
+function GrantList({ tenant, params }: { tenant: string; params: Params }) {
+  const pages = usePages();
+  const loaded = useLoad(pages.token, (signal) => listGrants(tenant, params, pages.token, signal));
+  const { entity, permission, subject } = params;
+  const title = subject
+    ? `Grants that give ${subject} ${permission} on ${entity}`
+    : `Grants and bans of ${permission} on ${entity}`;
+  return (
+    <Card title={title}>
+      <Await loaded={loaded}>
+        {({ grants, can, entities }) => (
+          <div class="stack">
+            {subject ? (
+              <p role="status">
+                <Verdict can={can} /> <Name text={subject} /> {can === ALLOWED ? "has" : "does not have"}{" "}
+                <b>{permission}</b> on <Name text={entity ?? ""} />. <a href={href("why", tenant, params)}>Why?</a>
+              </p>
+            ) : (
+              grants.length > 0 && (
+                <p class="muted">
+                  This is what is stored, and not who has access: groups are not expanded, and a ban can overrule a
+                  grant. Enter a subject to check its access.
+                </p>
+              )
+            )}
+            {grants.length > 0 && (
+              <Table
+                columns={subject ? [...COLUMNS, "If it is removed"] : COLUMNS}
+                rows={grants.map((grant) => [
+                  JSON.stringify(grant),
+                  <Effect grant={grant} />,
+                  <Source grant={grant} entities={entities} />,
+                  <Chain grant={grant} />,
+                  <Period grant={grant} />,
+                  <Limits grant={grant} />,
+                  grant.required ? <b>Access ends</b> : !grant.condition && <Muted>Access remains</Muted>,
+                ])}
+              />
+            )}
+            {!grants.length && !subject && (
+              <Notice title="No grants or bans">
+                <p>Nothing that is stored reaches this permission. If you expected some, check the id.</p>
+              </Notice>
+            )}
+          </div>
+        )}
+      </Await>
+      <ContextHint error={loaded.error} />
+      <Pager pages={pages} next={loaded.value?.continuous_token} />
+    </Card>
+  );
+}
+
+function Effect({ grant: { effect } }: { grant: ListedGrant }) {
+  const { name = effect, tone = "" } = EFFECTS[effect] ?? {};
+  return <span class={`badge ${tone}`}>{name}</span>;
+}
+
+function Source({ grant, entities }: { grant: ListedGrant; entities: Entities }) {
+  const { entity, relation, subject, condition } = grant;
+  const owner = <Name text={entityText(entity)} />;
+  if (subject) {
+    const targets = entities.get(entity.type)?.relations[relation]?.relation_references ?? [];
+    const isEveryone =
+      subject.id === "*" && !subject.relation && targets.some(({ type }) => type === `${subject.type}:*`);
+    return (
+      <>
+        {isEveryone ? `every ${subject.type}` : <Name text={refText(subject)} />} as <b>{relation}</b>{" "}
+        {preposition(relation)} {owner}
+      </>
+    );
+  }
+  const [, type, member] = /^@(\w+)\.(\w+)$/.exec(condition) ?? [];
+  if (type) {
+    return (
+      <>
+        any {type} for whom <b>{member}</b> holds
+      </>
+    );
+  }
+  const isRule = condition.includes("(");
+  return (
+    <>
+      {isRule ? "whenever the rule" : "the attribute"} <b>{condition}</b> {isRule ? "holds" : "is true"} for {owner}
+    </>
+  );
+}
+
+function Chain({ grant: { direct, chain } }: { grant: ListedGrant }) {
+  if (direct && !chain.length) return <Muted>directly</Muted>;
+  return (
+    <>
+      {chain.toReversed().map((link) => {
+        const [, entity = "", relation = "", subject = ""] = /^([^#]+)#(\w+)@(.+)$/s.exec(link) ?? [];
+        const tuple = { entity: parseRef(entity, "entity"), relation, subject: parseRef(subject, "subject") };
+        return (
+          <div key={link}>
+            <FactWords fact={{ tuple }} />
+          </div>
+        );
+      })}
+    </>
+  );
+}
+
+function Period({ grant: { starts_at: start, ends_at: end } }: { grant: ListedGrant }) {
+  return (
+    <>
+      {start && (
+        <div>
+          <span class="badge warn">Not yet</span>{" "}
+          <span class="nowrap">
+            from <Time time={start} />
+          </span>
+        </div>
+      )}
+      {end ? ["until ", <Time time={end} />] : <Muted>no end</Muted>}
+    </>
+  );
+}
+
+function Limits({ grant: { effect, partial, bannable } }: { grant: ListedGrant }) {
+  return (
+    <>
+      {partial && <div>It counts only together with something else.</div>}
+      {bannable && <div>{EFFECTS[effect]?.overruled}</div>}
+    </>
+  );
+}
