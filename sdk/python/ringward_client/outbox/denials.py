@@ -16,7 +16,7 @@ class Denials:
     Members are given as ``type.name``. Everything raises CallFailed.
 
     Args:
-        definitions: The result of ``StoredRows.definitions``, if the caller has a recent one. It is used for links only.
+        definitions: The result of ``StoredRows.definitions``, if the caller has a recent one; used only for links.
     """
 
     def __init__(self, stored: StoredRows, definitions: Collection[Any] = ()) -> None:
