@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from ringward.engine.decisions import ALLOWED, DENIED
 from ringward.explain.changes import ChangeLeaves, Changes, breadth_of, privilege_of, sorted_changes
-from ringward.explain.evaluation import ExplainEvaluation, call_key
+from ringward.explain.evaluation import CallKey, ExplainEvaluation, call_key
 from ringward.explain.explanation import FactChange
 from ringward.explain.members import Members, Place, RuleResult, StoredFact
 from ringward.explain.rule_results import may_have_result
@@ -91,7 +91,7 @@ class _RequestLeaves(ChangeLeaves):
     def __init__(self, members: Members) -> None:
         super().__init__(members)
         self.rules: dict[_WantedResult, RuleResult] = {}
-        self._is_possible: dict[_WantedResult, bool] = {}
+        self._is_possible: dict[tuple[CallKey, bool], bool] = {}
 
     def fact(self, fact: StoredFact, *, wanted: bool) -> Sets:
         """Return the change that adds or removes a fact, unless it concerns others."""
@@ -102,13 +102,14 @@ class _RequestLeaves(ChangeLeaves):
         """Return the wanted result, if the request has a say in it."""
         if rule.outcome == (ALLOWED if wanted else DENIED):
             return NOTHING_NEEDED
-        result = _WantedResult(rule.entity, rule.name, wanted)
-        if result not in self._is_possible:
-            self._is_possible[result] = _depends_on_request(rule) and may_have_result(
+        key = (call_key(rule.call.rule, rule.values), wanted)
+        if key not in self._is_possible:
+            self._is_possible[key] = _depends_on_request(rule) and may_have_result(
                 tree_of(rule.call.rule.checked_expr), rule.values, wanted=wanted
             )
-        if not self._is_possible[result]:
+        if not self._is_possible[key]:
             return IMPOSSIBLE
+        result = _WantedResult(rule.entity, rule.name, wanted)
         self.rules[result] = rule
         return (frozenset((result,)),)
 

@@ -29,7 +29,7 @@ from ringward.schema.rules.cel_tree import (
 
 _Known = Mapping[Node, PlainValue]  # the attributes, and the values of one sample request
 
-_MAX_WORK = 5_000  # sample requests times nodes of the rule; some milliseconds
+_MAX_WORK = 10_000  # sample requests times the rule's nodes and values; some milliseconds
 _EITHER = frozenset({False, True})
 _OTHER_TEXT = "\0"  # no rule or attribute has it
 _ORDERS: Mapping[str, Callable[[Any, Any], bool]] = {
@@ -56,7 +56,7 @@ def may_have_result(tree: Node, attributes: Mapping[str, PlainValue], *, wanted:
     samples = _samples(
         [_value(node, known) for node in nodes if not (isinstance(node, Ident) and known.get(node) == "")]
     )
-    if len(samples) ** len(inputs) * len(nodes) > _MAX_WORK:
+    if len(samples) ** len(inputs) * (len(nodes) + len(samples)) > _MAX_WORK:
         return True
     requests = (dict(zip(inputs, values, strict=True)) for values in product(samples, repeat=len(inputs)))
     return any(wanted in _results(tree, {**known, **request}, sampled=request.keys()) for request in requests)
