@@ -119,3 +119,15 @@ async def test_the_old_schema_as_a_draft_is_refused_with_the_way_back(visit, pag
     await expect(card(page, "Who gains and who loses")).to_contain_text("The node refuses this")
     await expect(card(page, "Who gains and who loses")).to_contain_text("To rename it back")
     await expect(page.get_by_text("Something went wrong")).to_have_count(0)
+
+
+async def test_a_decision_from_before_the_rename_is_explained_with_the_names_of_its_time(served, show, page):
+    client = served[1]
+    await client.write_schema(BEFORE, "decided")
+    await client.write("shed:s1#opener@user:zoe", "shed:s1#barred@user:zoe", tenant="decided")
+    assert not await client.can("shed:s1#open@user:zoe", tenant="decided")
+    for schema in (DURING, AFTER):
+        await client.write_schema(schema, "decided")
+    await show("decisions?tenant=decided", "admin")
+    await rows(page).get_by_role("link").first.click()
+    await expect(page.get_by_role("list", name="Causes")).to_contain_text("user:zoe is barred on shed:s1")
