@@ -6,9 +6,9 @@ variable never redirects a saved token or client certificate to another node, an
 Connecting: command.py has ``ClientCommand``, which adds the options and connects. contexts.py stores saved contexts,
 target.py chooses the node and the tenant, and transport_variables.py reads the variables for TLS and the timeout.
 
-Commands: data.py, apply.py and cascade.py (data), questions.py and asker.py (check, lookup, filter), grants.py,
-explain.py, decisions.py, history.py, undo.py, erase.py, tenant.py, and contexts.py (context). as_of.py adds --as-of to
-the commands that ask or read.
+Commands: data.py, apply.py and cascade.py (data), questions.py (check, lookup, filter), grants.py, explain.py,
+decisions.py, history.py, undo.py, erase.py, tenant.py, and contexts.py (context). as_of.py adds --as-of to the commands
+that ask or read.
 
 Printing: output.py formats results as text or JSON, warnings.py warns of likely mistakes in data and filters, and
 undo_id.py prints the command that undoes a change. undo_text.py formats the plan and the result of an undo.

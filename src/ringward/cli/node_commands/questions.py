@@ -13,7 +13,6 @@ from google.protobuf.json_format import MessageToDict
 
 from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
-from ringward.cli.node_commands.asker import Asker
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list
 from ringward.cli.node_commands.warnings import warn_of_wildcards
@@ -25,6 +24,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.proto.ringward.v1.lookup_pb2 import Condition
 from ringward.text.limits import parse_json
+from ringward.tools.client.asker import Asker
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataPattern, Stored, parse_stored
 
@@ -218,7 +218,7 @@ def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:
 
 def _asker_of(node: NodeClient, given: dict[str, Any]) -> Asker:
     context = context_of(given["added"], given["data"])
-    return Asker.of(node, context, schema_version=given["schema_version"], snap_token=given["snap_token"])
+    return Asker.of(node, context, schema_version=given["schema_version"], snap_token=given["snap_token"], warn=warn)
 
 
 def _run_lookup(asker: Asker, texts: Sequence[str]) -> Iterable[str]:

@@ -8,7 +8,7 @@ An *item* is a relationship or an attribute. A *pattern* is an item with parts l
     calls    connection.py (the client), retries.py (retries calls while a node restarts), pace.py (makes
              bulk calls give way to checks)
     reads    pages.py (schemas and paged lists), feed.py (follows a tenant's changes), past.py (a client that
-             reads a past moment)
+             reads a past moment), asker.py (checks and lookups)
     writes   change_request.py (builds requests of the Changes service), undo.py (plans and applies an undo),
              plans.py (reads the answer of an undo or a cascade)
     text     data_text.py (parses items and patterns), schema_text.py and cel_text.py (print a compiled schema),

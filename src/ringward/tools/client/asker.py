@@ -1,8 +1,8 @@
-"""Sends the checks and lookups of the commands in ``questions.py``, and words their results."""
+"""Sends the checks and lookups of the commands check, lookup and filter, and words their results."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
@@ -10,7 +10,6 @@ from typing import Any
 
 import grpc
 
-from ringward.cli.terminal import warn
 from ringward.convert import context_to_proto
 from ringward.explain.explanation import UnknownId
 from ringward.model.check import NO_CONTEXT, Context
@@ -37,13 +36,16 @@ class Asker:
     node: NodeClient
     metadata: dict[str, Any]
     context: base_pb2.Context | None
+    warn: Callable[[str], object]
 
     @classmethod
-    def of(cls, node: NodeClient, context: Context, *, schema_version: str, snap_token: str) -> Asker:
+    def of(
+        cls, node: NodeClient, context: Context, *, schema_version: str, snap_token: str, warn: Callable[[str], object]
+    ) -> Asker:
         """Create one that asks at exactly the state of a snap token, if there is one."""
         metadata = {"schema_version": schema_version, "snap_token": snap_token, "depth": DEPTH}
         node = node.at_snapshot() if snap_token else node
-        return cls(node, metadata, None if context == NO_CONTEXT else context_to_proto(context))
+        return cls(node, metadata, None if context == NO_CONTEXT else context_to_proto(context), warn)
 
     def answer(self, question: RelationTuple) -> tuple[RelationTuple, bool]:
         """Return the question and whether it is allowed; the tuple's relation is the permission to check."""
@@ -104,7 +106,9 @@ class Asker:
         if not first.everyone:
             for one in chain.from_iterable(page.subject_ids for page in rest):
                 if one == WILDCARD:
-                    warn(f"{asked.subject_type}:*{userset} is one subject with the id *, and does not mean everyone")
+                    self.warn(
+                        f"{asked.subject_type}:*{userset} is one subject with the id *, and does not mean everyone"
+                    )
                 yield f"{asked.subject_type}:{one}{userset}"
             return
         # Read all exceptions first: a failure must not leave the wildcard printed without them.
@@ -154,7 +158,7 @@ class Asker:
         )
         with suppress(CallFailed):
             for one in self.node.call("/ringward.v1.Insight/Explain", request, ExplainResponse).unknown_ids:
-                warn(str(UnknownId(EntityRef(one.entity.type, one.entity.id), one.similar_ids)))
+                self.warn(str(UnknownId(EntityRef(one.entity.type, one.entity.id), one.similar_ids)))
 
     def _subjects_request(
         self, asked: RelationTuple | DataPattern, entity_id: str
