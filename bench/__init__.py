@@ -19,5 +19,6 @@ and a *turn* takes one sample of every system. A *new* check was not asked befor
                     growth.py records how the database grows during an import; rate_search.py finds highest rates
     load tests      trials.py tests a running cluster against a user's targets; verdict.py judges each trial
     the machine     machine.py and node_metrics.py take readings; cpu_limit.py and priorities.py share out the CPU
-    small programs  engine_cost.py, cache_memory.py, client_cost.py, key_cost.py and sync_cost.py run with ``python -m``
+    small programs  engine_cost.py, cache_memory.py, client_cost.py, grants_cost.py, key_cost.py and sync_cost.py run
+                    with ``python -m``
 """
