@@ -21,6 +21,7 @@ from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from tests.support.client import Client, check_request, explanation
 from tests.support.current_call import in_call, with_headers
+from tests.support.grant_lists import grants_request
 from tests.support.patience import PATIENCE_S
 from tests.support.rest import client_of
 
@@ -122,6 +123,7 @@ REQUESTS: Mapping[str, Message] = {
         subject=base.Subject(type="user", id="ann"),
     ),
     "Permission.LookupEntity": lookup(),
+    "Grants.List": grants_request("doc:1#view"),
     "Data.ReadRelationships": pb.RelationshipReadRequest(
         tenant_id="t1",
         metadata=pb.RelationshipReadRequestMetadata(),

@@ -9,6 +9,7 @@ from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2, lookup_pb2
 from tests.support.client import TENANT, Client, check_request, context, explanation
+from tests.support.grant_lists import grants_request
 from tests.support.insight_calls import SETTINGS
 
 SHEDS = """entity user {}
@@ -46,6 +47,7 @@ CALLS = {
     "Lookup.Filter": lambda given: lookup_pb2.FilterRequest(
         **DEEP, entity_type="shed", permission="open", subject=WHO, context=given
     ),
+    "Grants.List": lambda given: grants_request("shed:s1#open", "user:zoe", context=given),
     "Insight.Explain": lambda given: insight_pb2.ExplainRequest(
         **DEEP, entity=SHED, permission="open", subject=WHO, context=given
     ),

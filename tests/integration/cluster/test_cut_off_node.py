@@ -19,6 +19,7 @@ from tests.support.client import Client, check_request
 from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.eventually import eventually
 from tests.support.fleet import ClusterNode, fleet_of
+from tests.support.grant_lists import grants_request
 from tests.support.loopback import serving
 from tests.support.patience import PATIENCE_S
 from tests.support.postgres import postgres_server
@@ -106,6 +107,7 @@ class Member:
             "Filter": await count("Lookup.Filter", lookup_pb2.FilterRequest, of_users, lambda it: it.condition.values),
             "LookupSubject": len((await call("Permission.LookupSubject", of_doc)).subject_ids),
             "Subjects": len((await call("Lookup.Subjects", of_doc)).subject_ids),
+            "Grants": len((await call("Grants.List", grants_request("{type}:{id}#view".format(**DOC)))).grants),
             "Expand": len((await call("Permission.Expand", expansion)).tree.leaf.subjects.subjects),
         }
 

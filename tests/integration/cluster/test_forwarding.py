@@ -19,6 +19,7 @@ from ringward_client.errors import failure_of
 from tests.support.cluster_load import SCHEMA, client_of
 from tests.support.eventually import wait_until
 from tests.support.fleet import ClusterNode, fleet_of
+from tests.support.grant_lists import grants_request
 from tests.support.processes import free_port
 
 
@@ -42,6 +43,7 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
             "Permission.LookupEntity": pb.PermissionLookupEntityRequest(**common, **ann, **deep, entity_type="doc"),
             "Permission.LookupSubject": subjects,
             "Lookup.Subjects": subjects,
+            "Grants.List": grants_request("doc:1#view"),
             "Lookup.Filter": FilterRequest(**common, **ann, **deep, entity_type="doc", columns=["viewer@user"]),
             "Permission.SubjectPermission": pb.PermissionSubjectPermissionRequest(tenant_id="t1", **doc, **ann, **deep),
         }
