@@ -6,7 +6,7 @@ possible: if ``(viewer or parent.view) not banned`` allows and ``viewer`` does n
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
 from ringward.engine.check.reads import Place
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
@@ -42,12 +42,13 @@ class BranchOutcomes:
     """
 
     def __init__(
-        self, checks: SubjectChecks, rows: GrantRows, targets: Callable[[Place, RewriteLeaf], Iterable[Place]]
+        self, checks: SubjectChecks, rows: GrantRows, targets: Callable[[Place, RewriteLeaf], Sequence[Place]]
     ) -> None:
         self._checks = checks
         self._outcomes = checks.outcomes
         self._rows = rows
-        self._targets = targets
+        self._find_targets = targets
+        self._found: dict[tuple[Place, int], Sequence[Place]] = {}  # by the identity of a leaf, which is quick to hash
 
     async def decide(self, permissions: Mapping[Place, Rewrite]) -> None:
         """Find the outcome of each target of some permissions, whose own outcomes are ALLOWED or DENIED."""
@@ -71,6 +72,12 @@ class BranchOutcomes:
         if rewrite.operator is RewriteOperator.EXCLUSION:
             return min(first, ALLOWED - max(others))
         return max(first, *others) if rewrite.operator is RewriteOperator.UNION else min(first, *others)
+
+    def _targets(self, place: Place, leaf: RewriteLeaf) -> Sequence[Place]:
+        key = (place, id(leaf))
+        if key not in self._found:
+            self._found[key] = self._find_targets(place, leaf)
+        return self._found[key]
 
     def _deduce(self, place: Place, rewrite: Rewrite, outcome: Outcome) -> None:
         """Record the outcomes of targets that follow from the verdict of a rewrite."""
