@@ -73,7 +73,7 @@ class AffectedMembers:
     def sources(self) -> None:
         """See SideDifference."""
 
-    def entity_ids(self, members: Sequence[MemberKind]) -> None:
+    def entity_ids(self, entity_type: str, names: Sequence[str]) -> None:
         """See SideDifference."""
 
     def differs(self, place: Place) -> bool:

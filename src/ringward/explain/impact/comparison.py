@@ -118,10 +118,10 @@ class AccessComparison:
         of_type: dict[str, Sequence[str]] = {}
         for (target, kind), names in self._difference.passes.items():
             hidden = {WILDCARD for one in self._sides if kind in one.plan.schema.wildcard_types}
-            ids = self._difference.entity_ids([(kind, name) for name in names])
+            ids = self._difference.entity_ids(kind, names)
             if ids is None and kind not in of_type:
                 of_type[kind] = await self._all_ids(kind, hidden)
-            self._entities[target, kind] = of_type[kind] if ids is None else sorted(ids - hidden)
+            self._entities[target, kind] = of_type[kind] if ids is None else [one for one in ids if one not in hidden]
             await give_way()
 
     async def _all_ids(self, entity_type: str, hidden: set[str]) -> list[str]:

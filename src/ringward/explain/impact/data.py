@@ -126,8 +126,8 @@ class SideDifference(Protocol):
     def sources(self) -> Iterable[Place] | None:
         """Return places such that a subject with the same decided answer at each has it everywhere; None if unknown."""
 
-    def entity_ids(self, members: Sequence[MemberKind]) -> Set[str] | None:
-        """Return the entities on which any of some members of one type may differ; None for all."""
+    def entity_ids(self, entity_type: str, names: Sequence[str]) -> Iterable[str] | None:
+        """Return at least the entities of a type on which any of some members may differ; None for all."""
 
     def differs(self, place: Place) -> bool:
         """Return whether the subjects at a place may differ."""

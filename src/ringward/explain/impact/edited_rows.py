@@ -33,12 +33,13 @@ class RowDifference:
     """The rows in which two states of a tenant differ.
 
     Attributes:
+        removed: An ordered set.
         values: The new value of each attribute that differs; None if it is deleted.
         entities: The type and id of each entity that has any of these rows.
     """
 
     added: list[RelationTuple] = field(default_factory=list)
-    removed: set[RelationTuple] = field(default_factory=set)
+    removed: dict[RelationTuple, None] = field(default_factory=dict)
     values: dict[EntityAttribute, AttributeValue | None] = field(default_factory=dict)
     entities: set[tuple[str, str]] = field(default_factory=set)
 
@@ -49,8 +50,11 @@ class RowDifference:
         async for rows in in_slices(list(edits.tuples), _ROWS_PER_SLICE):
             for row in rows:
                 before, after = edits.tuples[row].holds_at(time)
+                if after and not before:
+                    found.added.append(row)
+                elif before and not after:
+                    found.removed[row] = None
                 if before != after:
-                    (found.added.append if after else found.removed.add)(row)
                     found.entities.add(row[:2])
         async for keys in in_slices(list(edits.attributes), _ROWS_PER_SLICE):
             for key in keys:

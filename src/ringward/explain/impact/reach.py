@@ -6,7 +6,7 @@ The stored links are enough to follow. A link that the change adds is one of its
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set, Sized
 
 from ringward.engine.lookup.equations import EVERYBODY, NOBODY, OWN_ENTITY, Place, SubjectIds, union
 from ringward.engine.plan import Plan
@@ -41,7 +41,9 @@ class ReachedPlaces:
         self.reported = plan.derived(previewed_members)
         self.passes: Mapping[tuple[RelationTarget, str], Sequence[str]] = {}
         self._plan = plan
-        self._starts: dict[MemberKind, set[str]] = defaultdict(set)
+        # Dicts serve as ordered sets: sorting a million ids would hold up checks, and examples should be repeatable.
+        self._starts: dict[MemberKind, dict[str, None]] = defaultdict(dict)
+        self._of_type: dict[str, dict[str, None]] = defaultdict(dict)
         self._reached: dict[MemberKind, set[str]] = defaultdict(set)
         self._everywhere: Set[MemberKind] = set()
         # Subjects are written as ``type:id``. None stands for everybody.
@@ -62,18 +64,19 @@ class ReachedPlaces:
         """See SideDifference."""
         anywhere = (edge.kind for member in self.members for edge in self._edges_of(member) if edge.is_everywhere)
         self._everywhere = reachable(anywhere, self._edges_of)
-        waiting = {member: set(ids) for member, ids in self._starts.items()}
+        waiting = defaultdict(dict[str, None], {member: ids.copy() for member, ids in self._starts.items()})
         while waiting:
             # The oldest first, so that the entities of one level are listed together.
             member = next(iter(waiting))
-            new = waiting.pop(member) - self._reached[member]
-            self._reached[member] |= new
-            if len(self._reached[member]) > MAX_REACHED:
-                raise LimitExceeded(f"the change reaches more than {MAX_REACHED} entities of a type")
-            for edge in self._edges_of(member) if new else ():
-                if edge.kind not in self._everywhere:
-                    ids = await _holders(data, edge, member[0], new) if edge.via else new
-                    waiting.setdefault(edge.kind, set()).update(ids)
+            reached = self._reached[member]
+            edges = [edge for edge in self._edges_of(member) if edge.kind not in self._everywhere]
+            async for ids in in_slices(list(waiting.pop(member)), _IDS_PER_LISTING):
+                new = sorted(set(ids) - reached)
+                reached.update(new)
+                self._of_type[member[0]].update(dict.fromkeys(new))
+                _ensure_within_limit(reached)
+                for edge in edges if new else ():
+                    await _follow(data, edge, member[0], new, found=waiting[edge.kind])
         self._subjects = self._spread(has_entities=True)
 
     def sources(self) -> Iterable[Place] | None:
@@ -83,11 +86,9 @@ class ReachedPlaces:
             return None
         return ((kind, one, name) for (kind, name), ids in self._starts.items() for one in ids)
 
-    def entity_ids(self, members: Sequence[MemberKind]) -> Set[str] | None:
+    def entity_ids(self, entity_type: str, names: Sequence[str]) -> Iterable[str] | None:
         """See SideDifference."""
-        if self._everywhere.isdisjoint(members):
-            return set[str]().union(*(self._reached[member] for member in members))
-        return None
+        return None if any((entity_type, name) in self._everywhere for name in names) else self._of_type[entity_type]
 
     def differs(self, place: Place) -> bool:
         """See SideDifference."""
@@ -129,7 +130,7 @@ class ReachedPlaces:
         # Orphaned rows count for nothing, and neither do the twins under the other name of a rename.
         if definition is None or not definition.has_member(name):
             return
-        self._starts[kind, name].add(entity_id)
+        self._starts[kind, name][entity_id] = None
         named = self._named.setdefault(flow, set())
         if named is None or subject is None or len(named) >= _MAX_NAMED_SUBJECTS:
             self._named[flow] = None
@@ -188,15 +189,19 @@ def _declared_targets(plan: Plan) -> Set[RelationTarget]:
     return {one for entity in plan.schema.entities.values() for targets in entity.relations.values() for one in targets}
 
 
-async def _holders(data: TenantSnapshot, edge: Edge, subject_type: str, subject_ids: Set[str]) -> set[str]:
-    """Return the ids of the entities to which an edge leads over stored links."""
-    assert edge.via
+async def _follow(
+    data: TenantSnapshot, edge: Edge, source_type: str, source_ids: Sequence[str], *, found: dict[str, None]
+) -> None:
+    """Add the ids of the entities to which an edge leads to ``found``."""
+    if edge.via is None:
+        found.update(dict.fromkeys(source_ids))
+        return
     relation, subject_relation = edge.via
-    found: set[str] = set()
-    async for ids in in_slices(list(subject_ids), _IDS_PER_LISTING):
-        listing = EntitiesHolding(edge.kind[0], relation, subject_type, subject_relation, sorted(ids))
-        async for page in data.pages(listing):
-            found.update(page)
-            if len(found) > MAX_REACHED:
-                return found
-    return found
+    async for page in data.pages(EntitiesHolding(edge.kind[0], relation, source_type, subject_relation, source_ids)):
+        found.update(dict.fromkeys(page))
+        _ensure_within_limit(found)
+
+
+def _ensure_within_limit(ids: Sized) -> None:
+    if len(ids) > MAX_REACHED:
+        raise LimitExceeded(f"the change reaches more than {MAX_REACHED} entities of a type")
