@@ -154,6 +154,12 @@ class Comparison:
         """
         return map(Difference._make, self._file.execute("SELECT * FROM found ORDER BY rowid"))
 
+    def __contains__(self, found: Difference) -> bool:
+        """Return whether this comparison has found the same row with the same wanted value."""
+        self._file.execute("CREATE INDEX IF NOT EXISTS by_row ON found (a, b, c, d, e, f)")
+        statement = "SELECT 1 FROM found WHERE (a, b, c, d, e, f) = (?, ?, ?, ?, ?, ?) AND ours IS ?"
+        return bool(self._file.execute(statement, found[:7]).fetchall())
+
     def mass_deletion(self, is_exempt: Callable[[Difference], bool] = lambda _: False) -> str:
         """Describe the deletions that suggest a wrong or partial database; empty if there are none.
 

@@ -3,7 +3,7 @@
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import order, tables
+from ringward.sdk.outbox import order, reconciliation, tables
 from ringward.sdk.rows import StoredRows
 from ringward.tools.sync import rounds
 from tests.support.seeds import seeded
@@ -18,7 +18,7 @@ entity folder {
   relation parent @folder
   relation barred @user @team#member
   permission denied = barred or parent.denied
-  relation viewer @user
+  relation viewer @user @team#member
   permission view = (viewer or parent.view) not denied
 }
 entity document {
@@ -140,7 +140,7 @@ def test_a_link_that_the_tables_still_have_keeps_no_ban(app):
 
 def test_documents_keep_their_folder_while_the_bans_of_the_new_one_are_refused(app):
     renamed = SCHEMA.replace("barred", "banned")
-    app.client.write_schema(renamed.replace("@team#member", "@team#member renamed from barred"))
+    app.client.write_schema(renamed.replace("@team#member", "@team#member renamed from barred", 1))
     app.client.write_schema(renamed)
     receipt = app.commit(NEW_KEY, CREATION)
     assert (settle(app, receipt), leaks(app)) == ("refused", [])
@@ -183,7 +183,7 @@ def with_viewers(app):
 
 def recover(app, receipt):
     app.commit("DELETE FROM bans WHERE person = 'a b'")
-    until(lambda: app.make_due() or app.deliver() or app.wait(receipt) == "visible")
+    assert settle(app, receipt) == "visible"
 
 
 @pytest.mark.parametrize("size", [1, 100])
@@ -202,7 +202,7 @@ def test_all_that_is_new_below_a_folder_that_may_lack_a_ban_is_withheld(app, siz
     assert (app.allows("ann", 7), app.allows("ann", 8), leaks(app)) == (True, True, [])
 
 
-def test_a_document_stays_out_of_a_folder_that_still_lacks_its_own_link(app):
+def test_a_document_keeps_its_folder_while_the_new_one_lacks_its_own_link(app):
     app.change("INSERT INTO bans VALUES ('top', 'a b'); INSERT INTO folders VALUES ('inner', 'vault')")
     receipt = app.commit("UPDATE documents SET folder = 'inner'")
     assert (settle(app, receipt), leaks(app)) == ("refused", [])
@@ -213,9 +213,36 @@ def test_a_document_stays_out_of_a_folder_that_still_lacks_its_own_link(app):
     assert leaks(app) == []
 
 
-def test_a_move_below_a_folder_that_may_lack_a_ban_is_delivered(app):
-    assert app.change("INSERT INTO bans VALUES ('top', 'a b')") == "refused"
-    assert (app.change("UPDATE documents SET folder = 'top'"), app.allows("eve")) == ("visible", True)
+@pytest.mark.parametrize("folder", ["top", "other"])
+def test_a_move_to_a_folder_that_may_lack_a_ban_is_delivered(app, folder):
+    with_viewers(app)
+    app.change("INSERT INTO folders VALUES ('other', 'top')")
+    assert app.change(f"INSERT INTO bans VALUES ('{folder}', 'a b'), ('{folder}', 'ann')") == "refused"
+    assert app.change(f"UPDATE documents SET folder = '{folder}'") == "visible"
+    assert (app.allows("ann"), [each for each in app.stored() if "@folder:vault" in each]) == (False, [])
+
+
+def test_a_document_that_keeps_its_former_folder_gets_the_bans_of_the_new_one(app):
+    receipt = app.commit(NEW_KEY, "INSERT INTO bans VALUES ('safe', 'a b')")
+    assert (settle(app, receipt), leaks(app), app.allows("ann")) == ("refused", [], True)
+    assert (app.change("INSERT INTO bans VALUES ('safe', 'ann')"), app.allows("ann")) == ("visible", False)
+    recover(app, receipt)
+    assert [each for each in app.stored() if "vault" in each] == []
+
+
+def test_a_repair_leaves_a_later_change_of_a_key_to_the_deliveries(app, monkeypatch):
+    app.client.write("team:interns#member@user:stray")
+    repair = reconciliation._repair
+
+    def after_a_change(*arguments):
+        app.commit(NEW_TEAM)
+        with app.target() as target:
+            target.deliver(["folder:top"])
+        return repair(*arguments)
+
+    monkeypatch.setattr(reconciliation, "_repair", after_a_change)
+    app.command("reconcile", "--repair", "--allow-mass-deletion", code=None)
+    assert leaks(app) == []
 
 
 def test_a_new_folder_that_may_lack_a_ban_gets_no_link(app):
@@ -244,3 +271,16 @@ def test_the_first_load_withholds_the_documents_of_a_folder_that_may_lack_a_ban(
     empty.set_up(FILE, tables=f"{TABLES}{ROWS}; INSERT INTO bans VALUES ('top', '{person}')", schema=SCHEMA)
     empty.command("run", "--once", code=None)
     assert (empty.allows("ann"), {"folder:top", "document:1"} - {*reasons(empty)}) == (False, set())
+
+
+def test_a_rule_allows_nobody_on_a_new_document_before_it_has_its_link(empty):
+    schema = SCHEMA.replace("attribute public boolean", "attribute level integer").replace(
+        "public or", "open(level) or"
+    )
+    file = FILE.replace("$public|true", "$level|integer:1")
+    (app := empty).set_up(file, tables=TABLES, schema=schema + "rule open(level integer) { level > 0 }")
+    app.change(ROWS)
+    receipt = app.commit("INSERT INTO bans VALUES ('top', 'a b'); INSERT INTO documents VALUES (7, 'vault')")
+    assert (settle(app, receipt), app.allows("eve", 7)) == ("refused", False)
+    recover(app, receipt)
+    assert (app.allows("eve", 7), app.allows("ann", 7)) == (False, True)

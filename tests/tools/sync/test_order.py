@@ -1,5 +1,6 @@
 """However a backlog is split into deliveries and requests, no check is allowed that the tables never allowed."""
 
+import psycopg
 import pytest
 
 from ringward.sdk import rows
@@ -231,3 +232,24 @@ def test_no_grant_precedes_the_first_load_of_the_bans(empty):
     assert (app.allows("eve"), app.wait(receipt)) == (False, "pending")
     app.command("run", "--once")
     assert (app.allows("eve"), app.allows("ann"), app.wait(receipt)) == (False, True, "visible")
+
+
+def test_a_new_document_waits_for_whoever_has_left_its_folder(empty):
+    set_up(app := empty, is_mixed=True)
+    app.change("INSERT INTO folder_shares VALUES (1, 'viewer', NULL, 1); INSERT INTO members VALUES (1, 'eve')")
+    app.commit("DELETE FROM members", "INSERT INTO document_shares VALUES (2, 'barred', 'ann', NULL)")
+    deliver_only(app, "team:1")
+    app.commit("INSERT INTO documents VALUES (4, 1)")
+    deliver_only(app, "document:4")
+    assert not app.allows("eve", 4)
+
+
+def test_a_backlog_also_orders_transactions_that_overlap(empty, monkeypatch):
+    set_up(app := empty, is_mixed=False)
+    app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
+    monkeypatch.setattr(order, "_FEW", 1)
+    with psycopg.connect(app.uri) as other:
+        other.execute("INSERT INTO members VALUES (1, 'eve')")
+        app.commit("DELETE FROM document_shares")
+    deliver_only(app, "team:1")
+    assert not app.allows("eve")

@@ -22,10 +22,10 @@ from . import tables
 from .denials import Denials, entity_of, members_in
 from .journal import JournalEntry
 from .leases import Heartbeat, leased
-from .links import LACKS_BAN, Links
+from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
 from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
 from .order import DeliveryStage, Order, marks_of_waiting
-from .selections import Selection, read_wanted, within_schema
+from .selections import Selection, read_wanted, whole_entities, within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
 from .triggers.installation import audit
 from .twins import without_twins
@@ -70,6 +70,7 @@ class _Findings(NamedTuple):
     Attributes:
         marks: By id.
         gone: The entities that count as deleted.
+        whole: The entities of which not just a part was read.
         unreadable: Why the application's rows of an entity could not be read.
         hidden: The result of ``_hidden_rows``.
         links: The stored rows of declared relations whose subject is gone.
@@ -77,6 +78,7 @@ class _Findings(NamedTuple):
 
     marks: Mapping[int, Mark]
     gone: set[str]
+    whole: Collection[str]
     wanted: WantedRows
     stored: Collection[Row]
     differences: Sequence[Difference]
@@ -205,6 +207,8 @@ class Delivery:
                 self.stored.wait_for_read_lease()
             refused = _reasons(read, left, faults, lease.entities)
             lease.finish(read.marks, self._remaining_marks(read, left, faults, refused), entry)
+            if any(each.error.endswith(LACKS_BAN) and each.entity not in refused for each in read.marks.values()):
+                wake_dependents(self.database)
             written = [each for each in found if each not in unwritten]
             return result._replace(refused=refused, differences=written, waiting=left.waiting)
 
@@ -250,7 +254,8 @@ class Delivery:
         removed, links = self._rows_of_deleted(gone)
         stored = [*self.managed(row for row in stored if row not in hidden), *removed]
         found = differences(wanted.rows, stored)
-        return _Findings(marks, gone, wanted, stored, found, unreadable, hidden, links, order)
+        whole = whole_entities(database, [*marks.values(), *unmarked])
+        return _Findings(marks, gone, whole, wanted, stored, found, unreadable, hidden, links, order)
 
     def _rows_of_deleted(self, entities: Collection[str]) -> tuple[list[Row], list[Row]]:
         """Return the managed part of ``rows_of_deleted``."""
@@ -288,7 +293,7 @@ class Delivery:
         # This delivery finds out by itself what its own entities lack.
         lacking = {*self.lacking}.difference(leased).union(read.unreadable)
         emptied = read.gone.difference(map(entity_of, read.wanted.rows)) if read.gone else ()
-        return GuardedWrite(links, read.order, denials, read.stored, faults, lacking, emptied).run(repair)
+        return GuardedWrite(links, read.order, denials, read.stored, read.whole, faults, lacking, emptied).run(repair)
 
     def _remaining_marks(
         self, read: _Findings, left: Unwritten, faults: Collection[Row], refused: Mapping[str, str]
@@ -338,13 +343,13 @@ def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], want
 def _reasons(read: _Findings, left: Unwritten, faults: Iterable[Row], leased: Collection[str]) -> dict[str, str]:
     """Return why each entity is not delivered whole."""
     withheld = {owner_of(each, leased) for each in left.withheld}
-    reasons = {entity: reason for entity, reason in left.holds.heirs.items() if entity in withheld} | {
-        **read.unreadable
-    }
+    reasons = {entity: reason for entity, reason in left.holds.heirs.items() if entity in withheld}
+    reasons |= read.unreadable
     reasons |= {owner_of(each, leased): f"{each}: {error}" for each, error in left.refused.items()}
     reasons |= {entity_of(row): row[6] for row in (*faults, *left.holds.kept)}
     reasons |= {entity_of(row): reason for row, reason in read.hidden.items()}
     for entity in {*read.unreadable, *withheld, *(each for each in left.holds.lacking if each in leased)}:
-        reason = reasons.get(entity, "")[: _MAX_REASON - len(LACKS_BAN) - 2]
-        reasons[entity] = f"{reason}; {LACKS_BAN}" if reason else LACKS_BAN
+        end = LACKS_LINKS if entity in left.holds.unlinked else LACKS_BAN
+        reason = reasons.get(entity, "")[: _MAX_REASON - len(end) - 2]
+        reasons[entity] = f"{reason}; {end}" if reason else end
     return reasons

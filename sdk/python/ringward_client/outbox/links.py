@@ -4,6 +4,7 @@ A *link* is a relationship through which an entity gets the bans of another, suc
 the ban of a group. If a folder may lack a ban, so may all that lies in it. And a deleted folder must keep its bans
 while a document cannot leave it.
 """
+# ruff: noqa: S608 - constants
 
 from __future__ import annotations
 
@@ -22,7 +23,11 @@ from .tables import Database, Mark, batches, by_type, undelivered_marks
 LACKS_BAN = "the entity may lack a ban, so its new grants are withheld"
 """Ends the reason of such an entity's refusal."""
 
+LACKS_LINKS = f"it gets no links yet, and {LACKS_BAN}"
+"""Does so if the entity's links are withheld too."""
+
 _INHERITS = "it inherits the bans of"
+_KEEPS = "it is deleted, but keeps its bans while"
 
 
 class Heirs(NamedTuple):
@@ -30,11 +35,11 @@ class Heirs(NamedTuple):
 
     Attributes:
         reasons: By entity.
-        entering: Those whose links change, unless the former ones led to the same entities that may lack a ban.
+        cut_off: Those that inherit through a new entity, which has no links yet and so passes no bans on.
     """
 
     reasons: Mapping[str, str] = {}
-    entering: Collection[str] = ()
+    cut_off: Collection[str] = ()
 
 
 @dataclass
@@ -59,41 +64,31 @@ class Links:
     to_gone: Collection[Row]
     read_to_gone: Callable[[], Iterable[Row]]
 
-    def heirs_of(self, lacking: Collection[str]) -> Heirs:
+    def heirs_of(self, lacking: Collection[str], *, is_new: Callable[[str], bool]) -> Heirs:
         """Return the changed heirs of some entities that may lack a ban, and of those that the outbox has."""
         causes = {each for each in lacking if self.denials.is_linked(each)}
         if not self.found or not (causes or self._has_refused_linked):
             return Heirs()
-        ancestors = cache(self._with_ancestors)
+        ancestors = cache(self._ancestors)
+        unlinked = {each for each in causes if each not in self.leased or is_new(each)}
+        unlinked |= {each.entity for each in self._refused_ancestors if each.error.endswith(LACKS_LINKS)}
         causes |= {each.entity for each in self._refused_ancestors if not each.error.startswith(_INHERITS)}
-        heirs = {each.entity for each in self._refused_ancestors} - causes
-        # The former targets of each entity whose links change.
-        former: dict[str, set[str]] = {}
-        for each in filter(self.denials.is_link, self.found):
-            former.setdefault(each.entity, set()).update([each.subject] if each.wanted is None else ())
+        reasons = {}
+        above = {}
+        for entity in {each.entity for each in self.found}:
+            above[entity] = {each for target in self._targets[entity] for each in ancestors(target)} - {entity}
+            # An heir without links counts as a cause itself. But two of them in a cycle must not outlast the real one.
+            heirs = {each for each in above[entity] & unlinked if entity not in ancestors(each)}
+            if found := (above[entity] & causes) or heirs:
+                reasons[entity] = f"{_INHERITS} {min(found)}, which is not delivered whole"
+        unlinked.update(filter(is_new, reasons))
+        return Heirs(reasons, {each for each in reasons if not unlinked.isdisjoint(above[each])})
 
-        def causes_above(entity: str, targets: Iterable[str]) -> set[str]:
-            above = {each for target in targets for each in ancestors(target)} - {entity}
-            # An heir may lack its own links. But two heirs in a cycle must not outlast their cause.
-            return (above & causes) | {each for each in above & heirs if entity not in ancestors(each)}
-
-        while True:
-            reasons = {}
-            entering = set()
-            for entity in {each.entity for each in self.found}:
-                if after := causes_above(entity, self._targets[entity]):
-                    reasons[entity] = f"{_INHERITS} {min(after)}, which is not delivered whole"
-                    if entity in former and not after <= causes_above(entity, former[entity]):
-                        entering.add(entity)
-            if entering <= heirs:
-                return Heirs(reasons, entering)
-            heirs |= entering
-
-    def kept_bans(self, staying: Collection[str]) -> list[Row]:
+    def kept_bans(self, keeping: Collection[str]) -> list[Row]:
         """Return a fault for each ban of a deleted entity to which a link remains that the tables no longer have.
 
         Args:
-            staying: The entities of the delivery whose links stay as they are.
+            keeping: The entities of the delivery that keep their former links.
         """
         linked = {*map(subject_of, self.to_gone)}
         removals = [each for each in self.found if each.wanted is None]
@@ -103,13 +98,13 @@ class Links:
             missing = without_rows(self.database, transaction, linked)
         links = [row for row in self.to_gone if subject_of(row) in missing and self.denials.is_link(row)]
         # order.py has the bans wait for the links that are about to go.
-        leaving = {each[:6] for each in removals if each.entity not in staying}
+        leaving = {each[:6] for each in removals if each.entity not in keeping}
         coming = {each.entity for each in self._marks_of({*map(entity_of, links)}) if not each.error}
         if stuck := self._unwanted([row for row in links if row[:6] not in leaving and entity_of(row) not in coming]):
             # Another delivery may have removed these links, and then its marks, since they were read.
             stuck &= {*self.read_to_gone()}
         referrers = _referrers(stuck, [row for row in links if entity_of(row) in self.gone])
-        reason = "it is deleted, but keeps its bans while {} is linked to it"
+        reason = _KEEPS + " {} is linked to it"
         return [(*each[:6], reason.format(referrers[each.entity])) for each in bans if each.entity in referrers]
 
     @cached_property
@@ -118,7 +113,7 @@ class Links:
             return False
         with self.database.transaction(is_snapshot=True) as transaction:
             of_kinds, patterns = of_types(transaction, kinds)
-            statement = f"SELECT 1 FROM ringward_outbox WHERE due_at > 0 AND error LIKE ? AND {of_kinds} LIMIT 1"  # noqa: S608
+            statement = f"SELECT 1 FROM ringward_outbox WHERE due_at > 0 AND error LIKE ? AND {of_kinds} LIMIT 1"
             return bool(transaction.execute(statement, [f"%{LACKS_BAN}", *patterns]))
 
     @cached_property
@@ -144,7 +139,8 @@ class Links:
                 level = {target for each in level for target in targets[each]} - targets.keys()
         return targets
 
-    def _with_ancestors(self, entity: str) -> set[str]:
+    def _ancestors(self, entity: str) -> set[str]:
+        """Return an entity and all that it inherits bans from."""
         found = set[str]()
         level = {entity}
         while level:
@@ -169,6 +165,16 @@ class Links:
                 _, rows, _ = read_wanted(database, transaction, [Mark(each, None) for each in part])
             wanted.update(row[:6] for row in rows)
         return {row for row in links if row[0] in here and row[:6] not in wanted}
+
+
+def wake_dependents(database: Database) -> None:
+    """Make the entities due that are refused only because of others, since one of those has been corrected."""
+    with database.transaction() as transaction:
+        of_kinds, patterns = of_types(transaction, database.declarations)
+        statement = (
+            f"UPDATE ringward_outbox SET due_at = 1 WHERE due_at > 1 AND (error LIKE ? OR error LIKE ?) AND {of_kinds}"
+        )
+        transaction.execute(statement, [f"{_INHERITS} %", f"{_KEEPS} %", *patterns])
 
 
 def _referrers(stuck: Iterable[Row], of_gone: Iterable[Row]) -> dict[str, str]:

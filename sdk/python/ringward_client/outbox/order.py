@@ -21,6 +21,7 @@ from .denials import Denials
 from .tables import BATCH_SIZE, IS_OF_ENTITY, Database, Mark, Transaction, batches, mark_time, places, qualified
 
 _PAUSES_S = (0, 0.002, 0.005, 0.01, 0.015, 0.02)
+_LAST_TIME = 1e11  # later than any change, but not the horizon of none
 _FEW = BATCH_SIZE // 10
 
 
@@ -34,10 +35,11 @@ class DeliveryStage(IntEnum):
 
 
 class _ChangeTimes(NamedTuple):
-    """The times of an entity's oldest and newest change."""
+    """The times of an entity's oldest and newest change, and of the newest change that it must follow."""
 
     oldest: float = -inf
     newest: float = -inf
+    follows: float = -inf
 
 
 class Turns:
@@ -65,7 +67,7 @@ class Turns:
         is_linked = self._denials.is_linked(entity)
         span = self._spans.get(entity, _ChangeTimes())
         horizon = self._horizons[is_linked][stage]
-        if horizon > span.newest or (is_urgent and horizon < span.newest):
+        if horizon > span.follows or (is_urgent and horizon < span.newest):
             return True
         self.waiting.setdefault(entity, stage)
         for times in self._horizons.values() if is_linked else [self._horizons[True]]:
@@ -98,7 +100,7 @@ class Order:
         self._denials = denials
         self._is_loaded = is_loaded
         self._marks = marks
-        self._spans = _spans_of(marks.values(), is_sqlite=transaction.is_sqlite)
+        self._spans = _spans_of(transaction, marks.values())
         self._names = sorted({qualified(each.entity, transaction.tenant) for each in marks.values()})
         self.is_alone = is_loaded and not self._has_others(transaction)
         self._horizons = {each: [inf] * len(DeliveryStage) for each in (False, True)}
@@ -131,7 +133,7 @@ class Order:
         """Return whether a change of one of the entities could have to wait for another delivery."""
         return not self.is_alone and any(
             self._horizons[self._denials.is_linked(each)][DeliveryStage.ALLOW]
-            <= self._spans.get(each, _ChangeTimes()).newest
+            <= self._spans.get(each, _ChangeTimes()).follows
             for each in entities
         )
 
@@ -148,7 +150,7 @@ class Order:
             statement = (
                 f"{start} due_at <= 0 AND {mark_time(transaction)} <= ? AND entity NOT IN ({own}) UNION ALL {statement}"
             )
-            values = [max(each.newest for each in self._spans.values()), *self._names]
+            values = [max(each.follows for each in self._spans.values()), *self._names]
         return bool(transaction.execute(f"{statement} LIMIT 1", values))
 
     def _read_horizons(self, needed: Collection[bool]) -> dict[bool, list[float]]:
@@ -193,11 +195,20 @@ def marks_of_waiting(waiting: Mapping[str, DeliveryStage], marks: Iterable[Mark]
     yield from dict.fromkeys(each._replace(due_at=-float(waiting[each.entity]), error="") for each in own)
 
 
-def _spans_of(marks: Iterable[Mark], *, is_sqlite: bool) -> dict[str, _ChangeTimes]:
+def _spans_of(transaction: Transaction, marks: Collection[Mark]) -> dict[str, _ChangeTimes]:
+    """Return the times of each entity.
+
+    A transaction that began later may have committed earlier. So in a backlog, a new mark follows all others, and the
+    mark that replaces it is queued behind them. Without a backlog, that would only delay it for the next arrivals.
+    """
+    fresh = {each.entity for each in marks if not each.due_at}
+    if fresh and not transaction.execute(f"SELECT 1 FROM ringward_outbox WHERE due_at = 0 LIMIT 1 OFFSET {_FEW}"):
+        fresh.clear()
     spans: dict[str, _ChangeTimes] = {}
     for mark in marks:
         if mark.changed_at is not None:
-            at = 0.0 if is_sqlite else mark.changed_at  # as in ``mark_time``
-            oldest, newest = spans.get(mark.entity, (at, at))
-            spans[mark.entity] = _ChangeTimes(min(oldest, at), max(newest, at))
+            at = 0.0 if transaction.is_sqlite else mark.changed_at  # as in ``mark_time``
+            oldest, newest, _ = spans.get(mark.entity, (at, at, at))
+            newest = max(newest, at)
+            spans[mark.entity] = _ChangeTimes(min(oldest, at), newest, _LAST_TIME if mark.entity in fresh else newest)
     return spans

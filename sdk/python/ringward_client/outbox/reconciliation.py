@@ -281,6 +281,15 @@ class _RepairSteps:
             self._lacking.update(result.lacking)
             yield result._replace(busy=())  # a later step reports it
 
+    def make_compared(self, only: Callable[[Difference], bool]) -> Iterator[BatchResult]:
+        """Make those of them that the comparison has seen. The steps may lack what a later change must follow."""
+        deleted = self.changes.deleted
+        return self.make(
+            lambda each: (
+                only(each) and (each.entity in deleted or each.subject in deleted or each in self.changes.candidates)
+            )
+        )
+
     def revoke(self) -> Iterator[BatchResult]:
         """Remove the rows that can deny nothing."""
         return self.make(lambda each: each.is_removal and not each.is_of(self._denying))
@@ -301,7 +310,7 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
         yield from steps.revoke()
     goes_on = options.allow_rejected_bans or not options.holds_back_all
     if goes_on or not rejected:
-        yield from steps.make(lambda each: each.sets(mixed))
+        yield from steps.make_compared(lambda each: each.sets(mixed))
     report.rejected_bans += [f"{each}: {why}" for each, why in rejected.items()]
     # Nothing would withhold the lifting of a doubtful ban, since its entity has no refused row.
     if rejected and not (options.allow_rejected_bans or (goes_on and not changes.doubtful_bans)):
@@ -317,7 +326,7 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
     if may_lift and not busy:
         # Only the last step sees that an entity's new link is refused, and so keeps its old one.
         unsure = {each.entity for each in rejected}
-        yield from steps.make(lambda each: each.is_removal and each.is_of(mixed) and each.entity not in unsure)
+        yield from steps.make_compared(lambda each: each.is_removal and each.is_of(mixed) and each.entity not in unsure)
     # A busy entity may still lack a ban, or have a grant that a lifted ban would put into effect.
     if may_lift and busy:
         yield BatchResult(busy)

@@ -118,8 +118,7 @@ def read_wanted(
 def selections_of(database: Database, transaction: Transaction, marks: Collection[Mark]) -> Iterator[Selection]:
     """Yield selections that together cover some marks, and that may overlap."""
     watches = {each.version: each for each in database.watches}
-    # The whole entity is delivered if it was deleted, or if the mark's scope names no current watch.
-    whole = {mark.entity for mark in marks if mark.is_deleted or mark.scope.partition(":")[0] not in watches}
+    whole = whole_entities(database, marks)
     yield from (Selection(database.declarations[kind], ids) for kind, ids in by_type(whole).items())
     scoped = defaultdict(set)
     for mark in marks:
@@ -130,6 +129,12 @@ def selections_of(database: Database, transaction: Transaction, marks: Collectio
         watch = watches[version]
         for part in batches(sorted(pairs)):
             yield from _scoped(transaction, database.declarations[watch.type], watch, part)
+
+
+def whole_entities(database: Database, marks: Iterable[Mark]) -> set[str]:
+    """Return the entities that are delivered whole: the deleted ones, and those with a scope of no current watch."""
+    versions = {each.version for each in database.watches}
+    return {mark.entity for mark in marks if mark.is_deleted or mark.scope.partition(":")[0] not in versions}
 
 
 def within_schema(

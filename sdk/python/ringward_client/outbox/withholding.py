@@ -5,11 +5,11 @@ one of them wait, does the schema matter, and the changes are made stage by stag
 
 An entity may lack a ban if Ringward refuses a row that can deny access, if the meaning of a row is unknown, or if it
 inherits the bans of such an entity. Its revocations and its other bans are still written. So are its mixed rows, since
-each may be a revocation or a ban too. But its links stay as they are in three cases:
+each may be a revocation or a ban too. Links have two exceptions:
 
-- One of them is refused. The entity would otherwise be under the bans of neither its old nor its new folder.
-- A new one leads to an entity that may lack a ban.
-- The entity is new, so a link would only bring it grants.
+- A new entity gets none, and no attributes, since they would only bring it grants.
+- An entity keeps its former ones if a new one is refused, or leads to such a new entity. It would otherwise be under
+  the bans of neither its old nor its new folders.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
 from ..periods import RowPeriod
@@ -35,14 +36,16 @@ class Holds(NamedTuple):
     Attributes:
         lacking: The entities that may lack a ban of their own.
         heirs: Those that may lack an inherited one, each with the reason.
-        staying: Those whose links stay as they are.
+        unlinked: Those of both that are new, and get no links.
+        keeping: Those that keep their former links.
         kept: The faults that keep the bans of deleted entities.
         doubted: The entity and the subject of each fault. Its row may be the very ban that seems to be gone.
     """
 
     lacking: Collection[str] = ()
     heirs: Mapping[str, str] = {}
-    staying: Collection[str] = ()
+    unlinked: Collection[str] = ()
+    keeping: Collection[str] = ()
     kept: Collection[Row] = ()
     doubted: Collection[tuple[str, str]] = ()
 
@@ -64,13 +67,13 @@ class Unwritten:
     waiting: Mapping[str, DeliveryStage] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass
 class GuardedWrite:
     """The write of one delivery.
 
     Attributes:
         links: Has the differences, which are in order of entity.
-        stored: The rows that were read from Ringward.
+        stored: The rows that were read from Ringward, and ``whole`` the entities of which all declared ones were.
         faults: As in ``WantedRows``.
         lacking: Further entities that may lack a ban.
         emptied: The deleted entities for which the tables produce no row.
@@ -80,6 +83,7 @@ class GuardedWrite:
     order: Order
     denials: Denials
     stored: Collection[Row]
+    whole: Collection[str]
     faults: Collection[Row]
     lacking: Collection[str]
     emptied: Collection[str]
@@ -117,10 +121,10 @@ class GuardedWrite:
         by_stage = defaultdict(list)
         for change in found:
             for stage, part in self._parts_of(change):
-                by_stage[stage].append(part)
+                by_stage[stage, self._rank_of(part, stage)].append(part)
         turns = self.order.turns()
         left.waiting = turns.waiting
-        for stage, changes in sorted(by_stage.items()):
+        for (stage, _), changes in sorted(by_stage.items()):
             admitted = []
             for each in changes:
                 owner = owner_of(each, self.links.leased)
@@ -134,7 +138,10 @@ class GuardedWrite:
 
     def _parts_of(self, change: Difference) -> Iterator[tuple[DeliveryStage, Difference]]:
         denials = self.denials
-        if change.is_of(denials.mixed):
+        if change.is_of(denials.mixed) and self._is_new(change.entity) and not denials.is_linked(change.entity):
+            # It has no access to lose, and passes no bans on.
+            yield DeliveryStage.ALLOW, change
+        elif change.is_of(denials.mixed):
             is_removed = change.wanted is None and change.subject_type
             yield DeliveryStage.REMOVE_MIXED if is_removed else DeliveryStage.ADD_MIXED, change
         elif change.is_of(denials.bans) or change.is_of(denials.granting):
@@ -144,6 +151,22 @@ class GuardedWrite:
                 yield DeliveryStage.ALLOW, change
         else:
             yield DeliveryStage.RESTRICT, change
+
+    def _rank_of(self, change: Difference, stage: DeliveryStage) -> int:
+        """Order the changes of a stage, so that the refusal of a link or a mixed row still withholds the others."""
+        if stage is DeliveryStage.RESTRICT or not change.is_of(self.denials.mixed):
+            return 2
+        return 0 if self.denials.is_link(change) else 1
+
+    def _is_new(self, entity: str) -> bool:
+        """Return whether Ringward has only those rows of an entity that a hold lets through."""
+        return entity in self.whole and entity not in self._known
+
+    @cached_property
+    def _known(self) -> set[str]:
+        denials = self.denials
+        rows = (row for row in self.stored if member_of(row) not in denials.bans)
+        return {entity_of(row) for row in rows if not (row[3] and denials.may_deny(row)) or denials.is_link(row)}
 
     def _stands_alone(self, entity: str) -> bool:
         """Return whether no check will read both an entity and another one, so that its change need not wait."""
@@ -159,8 +182,11 @@ class GuardedWrite:
             return change.entity in holds.lacking or change.entity in holds.heirs
         if not change.is_of(self.denials.mixed):
             return False
-        is_doubted = bool(change.subject_type) and (change.entity, change.subject) in holds.doubted
-        return is_doubted or (change.entity in holds.staying and self.denials.is_link(change))
+        if not change.subject_type:
+            return change.entity in holds.unlinked
+        held = holds.keeping if stage is DeliveryStage.REMOVE_MIXED else holds.unlinked
+        is_doubted = (change.entity, change.subject) in holds.doubted
+        return is_doubted or (change.entity in held and self.denials.is_link(change))
 
     def _holds(self, refused: Collection[Difference]) -> Holds:
         denials = self.denials
@@ -170,14 +196,13 @@ class GuardedWrite:
             *(each for each in refused if not (each.is_removal or each.is_of(denials.granting))),
         ]
         lacking = {*self.lacking, *map(entity_of, unwritten)}
-        heirs = self.links.heirs_of(lacking)
-        staying = {entity_of(row) for row in unwritten if member_of(row) in denials.mixed and denials.is_link(row)}
-        if lacking:
-            staying |= lacking - {entity_of(row) for row in self.stored if member_of(row) not in denials.bans}
-        staying.update(heirs.entering)
-        kept = self.links.kept_bans(staying)
+        heirs = self.links.heirs_of(lacking, is_new=self._is_new)
+        unlinked = {*filter(self._is_new, (*lacking, *heirs.reasons))}
+        keeping = {entity_of(row) for row in unwritten if member_of(row) in denials.mixed and denials.is_link(row)}
+        keeping.update(heirs.cut_off)
+        kept = self.links.kept_bans(keeping)
         doubted = {(entity_of(row), subject_of(row)) for row in (*self.faults, *kept)}
-        return Holds(lacking | {*map(entity_of, kept)}, heirs.reasons, staying, kept, doubted)
+        return Holds(lacking | {*map(entity_of, kept)}, heirs.reasons, unlinked, keeping, kept, doubted)
 
 
 def owner_of(row: Difference, leased: Collection[str]) -> str:
