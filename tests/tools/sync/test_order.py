@@ -252,4 +252,5 @@ def test_a_backlog_also_orders_transactions_that_overlap(empty, monkeypatch):
         other.execute("INSERT INTO members VALUES (1, 'eve')")
         app.commit("DELETE FROM document_shares")
     deliver_only(app, "team:1")
-    assert not app.allows("eve")
+    with app.target() as target:
+        assert (app.allows("eve"), target.due_marks(wait_s=0)) == (False, ["document:1"])

@@ -268,9 +268,14 @@ def mark_time(transaction: Transaction) -> str:
 
 
 def is_next(time_sql: str = "changed_at") -> str:
-    """Return the condition that a mark waits for no stage of another. To be cheap, it ignores types and tenants."""
-    oldest = f"SELECT min({time_sql}) FROM ringward_outbox WHERE changed_at IS NOT NULL AND {IS_OF_ENTITY}"  # noqa: S608
-    waits = (f"due_at < {each} AND {time_sql} >= ({oldest} AND due_at = {each})" for each in (0, -1, -2))
+    """Return the condition that a mark waits neither for a stage of an earlier change, nor behind a new mark.
+
+    To be cheap, it ignores types and tenants.
+    """
+    others = f"FROM ringward_outbox WHERE changed_at IS NOT NULL AND {IS_OF_ENTITY} AND due_at ="
+    waits = [f"due_at < {each} AND {time_sql} >= (SELECT min({time_sql}) {others} {each})" for each in (0, -1, -2)]
+    # Without ``+ 0``, PostgreSQL would walk the primary key past all marks that wait.
+    waits.append(f"due_at < 0 AND id > (SELECT min(id + 0) {others} 0)")
     return f"NOT coalesce({' OR '.join(waits)}, false)"
 
 
