@@ -19,7 +19,7 @@ from ringward.engine.grants.branches import BranchOutcomes, agreeing_outcome
 from ringward.engine.grants.checks import SubjectChecks
 from ringward.engine.grants.rows import GrantRows
 from ringward.model.periods import ALWAYS, Period
-from ringward.model.tuples import RelationTuple, SubjectRef
+from ringward.model.tuples import WILDCARD, RelationTuple, SubjectRef
 from ringward.model.turns import give_way, in_slices
 from ringward.schema.compiled import (
     Arrow,
@@ -101,7 +101,14 @@ class GrantGraph:
 
     def subjects_at(self, place: Place) -> Sequence[SubjectRef]:
         """Return the subjects of a relation at which steps end, the pending ones last; none for any other place."""
-        return [*self._subjects[place], *self._pending.get(place, ())] if place in self._subjects else ()
+        if place not in self._subjects:
+            return ()
+        held = chain(self._subjects[place], self._pending.get(place, ()))
+        if self._checks:
+            return [*held]
+        # Without a wildcard in the relation, ``user:*`` is one subject, but every reader would take it for all.
+        definition = self._schema.entities[place[0]]
+        return [each for each in held if each.id != WILDCARD or each.relation or definition.is_wildcard(place[2], each)]
 
     def period_of(self, row: RelationTuple) -> Period:
         """Return the period of a relationship of the graph, from now on."""

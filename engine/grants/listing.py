@@ -9,8 +9,11 @@ from ringward.engine.grants.graph import GrantGraph
 from ringward.engine.grants.rows import GrantRows, ScheduleReads
 from ringward.engine.grants.values import Grant, GrantList, GrantsRequest
 from ringward.engine.plan import Plan
+from ringward.model.attributes import AttributeKind
+from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
+from ringward.schema.admission import admit_subject_type
 from ringward.schema.compiled import CompiledSchema
 from ringward.storage.reads import GraphReader
 
@@ -52,13 +55,13 @@ async def list_grants(
 
 
 def _ensure_known(schema: CompiledSchema, request: GrantsRequest) -> None:
-    """Raise NotFound for a mistyped name, which would otherwise look like a permission that nobody has."""
-    if not schema.definition(request.entity.type).has_member(request.permission):
-        raise schema.unknown_member(request.entity.type, request.permission)
-    if (subject := request.subject) is not None:
-        definition = schema.definition(subject.type)
-        if subject.relation and not definition.has_member(subject.relation):
-            raise schema.unknown_member(subject.type, subject.relation)
+    """Raise an error for a mistyped name, which would otherwise look like a permission that nobody has."""
+    admit_subject_type(schema, request.entity.type, request.permission)
+    kind = schema.entities[request.entity.type].attributes.get(request.permission, AttributeKind.BOOLEAN)
+    if kind is not AttributeKind.BOOLEAN:
+        raise InvalidRequest(f"{request.permission!r} is an attribute that is not a boolean; ask for a permission")
+    if request.subject is not None:
+        admit_subject_type(schema, request.subject.type, request.subject.relation)
 
 
 def _row_of(grant: Grant) -> RelationTuple | None:

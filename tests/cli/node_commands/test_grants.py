@@ -13,6 +13,7 @@ entity folder {
   relation viewer @user
   relation banned @user
   attribute public boolean
+  attribute level integer
   permission view = (viewer or public or parent.view) not banned
 }
 """
@@ -41,13 +42,20 @@ def test_each_line_has_the_effect_the_relationship_and_the_notes(shared, monkeyp
     assert private.output == "grant  folder:0#viewer@user:ann  direct, bannable, required, until 2099-01-01T00:00:00Z\n"
 
 
+def test_a_star_that_is_no_wildcard_is_not_listed_as_everyone(shared, ringward):
+    ringward("data", "write", "--tenant", "shared", "folder:x#viewer@user:*", "folder:x#viewer@user:ann")
+    assert shared("folder:x#view").output == "grant  folder:x#viewer@user:ann  direct, bannable\n"
+
+
 def test_exit_codes_tell_nothing_from_denied_from_wrong(shared):
     assert shared("folder:unknown#view").output == ""
     denied = shared("folder:0#view", "--subject", "user:eve", "--json", code=1)
     assert (json.loads(denied.stdout), "folder:0#view@user:eve is denied" in denied.stderr) == ([], True)
     for words, hint in (
-        (["folder:0#vew"], "has no permission 'vew'"),
-        (["folder:0#view", "--subject", "usr:ann"], "'usr' is not in the schema"),
+        (["folder:0#vew"], "no relation or permission 'vew'; did you mean"),
+        (["foldr:0#view"], "did you mean"),
+        (["folder:0#level"], "not a boolean"),
+        (["folder:0#view", "--subject", "usr:ann"], "no entity type 'usr'; did you mean"),
         (["folder:0#view", "--subject", ""], "expected type:id"),
         (["folder:0#view@user:ann"], "pass the subject with --subject"),
         (["folder#view"], "such as document:plan#view"),

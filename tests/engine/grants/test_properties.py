@@ -110,7 +110,9 @@ class Reference:
             self.found.add((place, *role))
         for held in self.naive._subjects(place):
             self.opaque.update([held] if held.relation else ())
-            if self.subject is None or (role[0] is not BAN and self._includes(place, held)):
+            if self.subject is None and held[1:] == ("*", "") and held.type not in self.naive._wildcards(place):
+                self.links.add(RelationTuple(*place, *held))  # no wildcard, so it is left out
+            elif self.subject is None or (role[0] is not BAN and self._includes(place, held)):
                 self.found.add((RelationTuple(*place, *held), *role))
 
     def _includes(self, place, held):
