@@ -21,8 +21,7 @@ class Denials:
 
     def __init__(self, stored: StoredRows, definitions: Collection[Any] = ()) -> None:
         self._stored = stored
-        if definitions:
-            self._definitions = definitions
+        self._recent = definitions
 
     @property
     def bans(self) -> Collection[str]:
@@ -37,7 +36,7 @@ class Denials:
     @cached_property
     def granting(self) -> set[str]:
         """The members that only allow it. One that the schema lacks may have been meant as a ban."""
-        return members_in(self._stored.definitions()) - {*self.bans, *self.mixed}
+        return members_in(self._newest) - {*self.bans, *self.mixed}
 
     @cached_property
     def linked(self) -> set[str]:
@@ -67,8 +66,12 @@ class Denials:
             if self.is_link((kind, "", each.name, each.subject_type, "", each.subject_relation, ""))
         ]
 
-    @cached_property
+    @property
     def _definitions(self) -> Collection[Any]:
+        return self._recent or self._newest
+
+    @cached_property
+    def _newest(self) -> Collection[Any]:
         return self._stored.definitions()
 
     @cached_property
