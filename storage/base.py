@@ -333,9 +333,13 @@ class ScheduleStore(Protocol):
         """Return the periods of the given tuples, leaving out tuples without times."""
 
     async def read_pending(
-        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest, *, or_ending: bool = False
     ) -> Page[Relationship]:
-        """Return the relationships whose start the snapshot does not show, in order of writing."""
+        """Return the relationships whose start the snapshot does not show, in order of writing.
+
+        Args:
+            or_ending: Also returns those that have started, and whose end it does not show.
+        """
 
 
 # --- schemas, tenants, bundles ---

@@ -212,6 +212,7 @@ def _section(call: _DocumentedCall, types: _Types) -> Iterator[str]:
     rpc = operation.get("x-grpc-method")
     needs = REQUIREMENTS[f"/{rpc}" if rpc else call.path.removeprefix("/{tenant}")]
     roles = " and ".join(f"role `{role}`" for role in (needs.role, needs.second_role) if role)
+    roles += f" or role `{needs.other_role}`" if needs.other_role else ""
     facts = [f"`{call.method} {call.path}`", f"gRPC `{rpc}`" if rpc else "", roles or "no role"]
     yield f"### {call.title}"
     yield f"{operation['summary']}. {operation.get('description', '')}".strip()

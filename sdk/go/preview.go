@@ -12,7 +12,6 @@ type Preview struct {
 	MayWiden    bool               // whether anyone gains any permission, or may
 	MayNarrow   bool               // whether anyone loses any, or may
 	Permissions []PermissionImpact // those that change, or may
-	Warning     string             // what the preview does not cover, if anything
 	SnapToken   string             // the state to which the change was applied
 }
 
@@ -79,7 +78,7 @@ func (c *Client) Preview(ctx context.Context, change Change, options PreviewOpti
 	if response.SnapToken == "" {
 		return Preview{}, invalidResponse("the preview has no snap token")
 	}
-	preview := Preview{Warning: response.Warning, SnapToken: response.SnapToken}
+	preview := Preview{SnapToken: response.SnapToken}
 	for _, each := range response.Results {
 		if each.MayWiden || each.MayNarrow {
 			preview.MayWiden = preview.MayWiden || each.MayWiden

@@ -235,10 +235,10 @@ class SqliteSchedule:
         return periods
 
     async def read_pending(
-        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest, *, or_ending: bool = False
     ) -> Page[Relationship]:
         """See ScheduleStore."""
-        restriction = {**restriction_of(where), "state": (PENDING,)}
+        restriction = {**restriction_of(where), "state": (PENDING, ACTIVE) if or_ending else (PENDING,)}
         selection = SqliteSelection(SCHEDULE, tenant, self._commit_range.number_of(snapshot), restriction)
         found = await read_page(self._reader, self._commit_range, selection=selection, page=page, make=relationship_of)
         await self._feed.ensure_kept(tenant, snapshot)

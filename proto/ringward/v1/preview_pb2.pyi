@@ -47,13 +47,11 @@ class PreviewDeleteRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., filters: _Optional[_Iterable[_Union[_changes_pb2.DataFilter, _Mapping[str, object]]]] = ..., time_limit_ms: _Optional[int] = ..., examples: _Optional[int] = ...) -> None: ...
 
 class PreviewResponse(_message.Message):
-    __slots__ = ("snap_token", "schema_version", "results", "warning")
+    __slots__ = ("snap_token", "schema_version", "results")
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     RESULTS_FIELD_NUMBER: _ClassVar[int]
-    WARNING_FIELD_NUMBER: _ClassVar[int]
     snap_token: str
     schema_version: str
     results: _containers.RepeatedCompositeFieldContainer[_insight_pb2.PermissionImpact]
-    warning: str
-    def __init__(self, snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ..., results: _Optional[_Iterable[_Union[_insight_pb2.PermissionImpact, _Mapping[str, object]]]] = ..., warning: _Optional[str] = ...) -> None: ...
+    def __init__(self, snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ..., results: _Optional[_Iterable[_Union[_insight_pb2.PermissionImpact, _Mapping[str, object]]]] = ...) -> None: ...

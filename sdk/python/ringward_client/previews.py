@@ -78,14 +78,12 @@ class Preview:
         may_widen: Whether anyone gains any permission, or may.
         may_narrow: Whether anyone loses any, or may.
         permissions: Those that change, or may.
-        warning: What the preview does not cover, if anything.
         snap_token: The state to which the change was applied.
     """
 
     may_widen: bool
     may_narrow: bool
     permissions: tuple[PermissionImpact, ...]
-    warning: str
     snap_token: str
 
 
@@ -118,7 +116,6 @@ def preview(
         may_widen=any(each.may_widen for each in permissions),
         may_narrow=any(each.may_narrow for each in permissions),
         permissions=permissions,
-        warning=response.warning,
         snap_token=response.snap_token,
     )
 

@@ -60,8 +60,6 @@ export interface Preview {
   mayNarrow: boolean;
   /** Those that change, or may. */
   permissions: PermissionImpact[];
-  /** What the preview does not cover, if anything. */
-  warning: string;
   /** The state to which the change was applied. */
   snapToken: string;
 }
@@ -78,7 +76,6 @@ export function previewOf(reply: Reply): Preview {
     mayWiden: permissions.some((each) => each.mayWiden),
     mayNarrow: permissions.some((each) => each.mayNarrow),
     permissions,
-    warning: reply.get("warning").string(),
     snapToken: reply.get("snap_token").string(),
   };
 }

@@ -20,6 +20,7 @@ class Requirement(NamedTuple):
         tenant_field: The field of the request that names its tenant; empty if there is none.
         is_public: Whether not even a token is needed.
         second_role: Needed in addition to ``role``.
+        other_role: Accepted instead of ``role``.
         needs_all_tenants: Whether the caller's tenants must be ``*``.
     """
 
@@ -27,12 +28,14 @@ class Requirement(NamedTuple):
     tenant_field: str = "tenant_id"
     is_public: bool = False
     second_role: Role | None = None
+    other_role: Role | None = None
     needs_all_tenants: bool = False
 
 
 _CHECK = Requirement(Role.CHECK)
 _READ = Requirement(Role.READ)
 _WRITE_DATA = Requirement(Role.WRITE_DATA)
+_WRITE_DATA_OR_READ = Requirement(Role.WRITE_DATA, other_role=Role.READ)
 _WRITE_SCHEMA = Requirement(Role.WRITE_SCHEMA)
 _INSIGHT = Requirement(Role.INSIGHT)
 _LIST_TENANTS = Requirement(Role.READ, "")  # the handlers list only the caller's tenants
@@ -95,8 +98,8 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/ringward.v1.Undo/Apply": Requirement(Role.WRITE_DATA, second_role=Role.INSIGHT),
     "/ringward.v1.Cascade/Plan": Requirement(Role.READ, second_role=Role.WRITE_DATA),
     "/ringward.v1.Cascade/Apply": Requirement(Role.WRITE_DATA, second_role=Role.READ),
-    "/ringward.v1.Restrictions/PlanDelete": _WRITE_DATA,  # names rows only to a caller that may read
-    "/ringward.v1.Restrictions/PlanApply": _WRITE_DATA,
+    "/ringward.v1.Restrictions/PlanDelete": _WRITE_DATA_OR_READ,  # names rows only to a caller that may read
+    "/ringward.v1.Restrictions/PlanApply": _WRITE_DATA_OR_READ,
     "/ringward.v1.Preview/PreviewApply": _READ,  # tells only what follows from the schema and the stored rows
     "/ringward.v1.Preview/PreviewDelete": _READ,
     "/ringward.v1.Inspect/DescribeCluster": Requirement(Role.INSIGHT, ""),  # names only the caller's tenants
@@ -138,7 +141,7 @@ def authorize(caller: Caller, rpc: str) -> None:
     requirement = REQUIREMENTS.get(rpc)
     if requirement is None:
         raise PermissionDenied(f"{rpc} is not assigned to any role")
-    if requirement.role is not None:
+    if requirement.role is not None and requirement.other_role not in caller.roles:
         caller.require_role(requirement.role, rpc)
     if requirement.second_role is not None:
         caller.require_role(requirement.second_role, rpc)

@@ -19,6 +19,7 @@ from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, visible, visible_version
 from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
+    ACTIVE,
     DUE_AT,
     PENDING,
     SCHEDULE,
@@ -142,10 +143,15 @@ class PostgresSchedule:
         return periods
 
     async def read_pending(
-        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest
+        self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest, *, or_ending: bool = False
     ) -> Page[Relationship]:
         """See ScheduleStore."""
-        selection = PostgresSelection(SCHEDULE, tenant, snapshot, {**restriction_of(where), "state": (PENDING,)})
+        selection = PostgresSelection(
+            SCHEDULE,
+            tenant,
+            snapshot,
+            {**restriction_of(where), "state": (PENDING, ACTIVE) if or_ending else (PENDING,)},
+        )
         return await read_page(self._reads, selection=selection, page=page, make=relationship_of)
 
 

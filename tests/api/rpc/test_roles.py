@@ -179,7 +179,8 @@ async def test_every_rpc_needs_its_role_and_its_tenant(tmp_path, monkeypatch, wa
             await served.client().write_schema(SCHEMA)
             role, request = REQUIREMENTS[rpc.name].role, valid_request(rpc)
             assert (await call(rpc, "no-key", request))[0] is StatusCode.UNAUTHENTICATED, rpc.name
-            code, text = await call(rpc, secret(f"all-but-{role}"), request)
+            other_role = REQUIREMENTS[rpc.name].other_role
+            code, text = await call(rpc, secret("only-check" if other_role else f"all-but-{role}"), request)
             assert code is StatusCode.PERMISSION_DENIED, rpc.name
             assert f"needs the role '{role}'" in text
             if REQUIREMENTS[rpc.name].tenant_field:

@@ -54,6 +54,12 @@ def test_a_dry_run_of_delete_keeps_standard_output_for_the_rows(cli):
     assert is_unchanged(cli)
 
 
+@pytest.mark.parametrize("words", [("apply", "--delete", BAN, "--delete"), ("delete", BAN)])
+def test_a_dry_run_names_a_deletion_that_matches_nothing(cli, words):
+    lines = cli("data", *words, "project:pp#workspace", "--dry-run").stderr.splitlines()
+    assert [line for line in lines if "matches" in line] == ["warning: nothing matches 'project:pp#workspace'"]
+
+
 def test_a_dry_run_fails_as_the_change_would(cli):
     assert "precondition failed" in cli(*MOVE, "--forbid", LINK, "--dry-run", code=1).stderr
     assert "did you mean" in cli("data", "delete", "workspace:old#baned", "--dry-run", code=2).stderr

@@ -31,8 +31,8 @@ from tests.support.naive import NaiveEvaluator
 
 # Rows are written ten seconds before the change, so some starts and ends are due, and not applied.
 PERIODS = st.sampled_from(
-    [ALWAYS] * 12 + [Period(*(each and NOW + each for each in pair)) for pair in product((None, -5, 10), (None, 20))]
-    + [Period(None, NOW - 5), Period(None, NOW + 10)]
+    [ALWAYS] * 8 + [Period(*(each and NOW + each for each in pair)) for pair in product((None, -5, 10), (None, 20))]
+    + [Period(None, NOW - 5), Period(None, NOW + 10), Period(NOW + 15, None), Period(NOW + 20, NOW + 30)]
 )  # fmt: skip
 OF_USERS = [one._replace(entity_type="user") for one in ATTRIBUTES if one.entity_type == "doc"]
 WIDENS = {pb.ACCESS_CHANGE_KIND_GAIN, pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN, pb.ACCESS_CHANGE_KIND_UNDECIDED}
@@ -112,9 +112,8 @@ async def _state(storage):
 
 
 def _assert_agree(schema, report, *states):
-    (old, _), (new, _) = states
-    edited = [rows[row] for row in old | new if old.get(row) != new.get(row) for rows in (old, new) if row in rows]
-    times = {NOW, *(bound for period in edited for bound in period if bound and bound > NOW)}
+    periods = [period for rows, _ in states for period in rows.values()]
+    times = {NOW, *(bound for period in periods for bound in period if bound and bound > NOW)}
     assert {f"{kind}.{name}" for kind, one in schema.entities.items() for name in one.permissions} <= report.keys()
     declared = {one for entity in schema.entities.values() for targets in entity.relations.values() for one in targets}
     for impact, target in product(report.values(), {(kind, "") for kind in ("user", *TYPES)} | declared):
@@ -124,11 +123,14 @@ def _assert_agree(schema, report, *states):
         if target[1] and not is_named:
             continue
         name = "#".join(filter(None, target)) if is_named else ""
-        for time in times:
+        earlier = defaultdict(set)
+        for time in sorted(times):
             found = [one for one in impact.changes if one.subject_type == name and one.as_of.seconds <= time]
             expected = _changed_checks(schema, states, member, target, time=time, data={})
             for kind in CERTAIN:
-                _assert_exact([one for one in found if one.kind == kind], expected.get(kind), time)
+                checks = expected.get(kind, set())
+                _assert_exact([one for one in found if one.kind == kind], checks, checks - earlier[kind], time)
+                earlier[kind] |= checks
             # Whatever the context, each subject that gains or loses access is at least reported as possible.
             for data in ({"limit": 0.5}, {"limit": 2.5}) if expected.keys() - {*CERTAIN} else ():
                 real = _changed_checks(schema, states, member, target, time=time, data=data)
@@ -142,21 +144,28 @@ def _assert_agree(schema, report, *states):
         assert impact.may_narrow == any(one.kind in NARROWS for one in impact.changes)
 
 
-def _assert_exact(found, checks, time):
-    """A change is reported for its time, unless an earlier time has the same."""
+def _assert_exact(found, checks, new, time):
+    """The present has exact counts. A later time has only real changes, and at least those that are new then."""
     own = [one for one in found if (one.as_of.seconds or NOW) == time]
     if not checks:
         assert not own
-        return
-    assert any(_has_counts(one, checks) for one in own or found), (found, checks)
-
-
-def _has_counts(change, checks):
-    try:
+    elif time == NOW:
+        (change,) = own
         assert_counts(change, checks)
-    except AssertionError:
-        return False
-    return True
+    else:
+        # An entity whose rows have all ended is still listed, where the evaluator has the empty id.
+        known = {entity for entity, _ in checks} if any(not entity for entity, _ in checks) else {"", *IDS}
+        assert {
+            (each.entity_id, each.subject_id) for one in own for each in one.examples if each.entity_id in known
+        } <= checks
+        # A change that equals an earlier one is not repeated.
+        assert not new or any(_covers(one, new) for one in own or found), (found, new)
+
+
+def _covers(change, checks):
+    named = {each.subject_id for each in change.examples}
+    has_subjects = change.everyone or {subject for _, subject in checks} <= named
+    return has_subjects and (change.unstored_entities or change.entities >= len({entity for entity, _ in checks}))
 
 
 def _changed_checks(schema, states, member, target, *, time, data):

@@ -40,12 +40,12 @@ async def test_each_store_previews_timed_rows_attributes_and_preconditions(any_n
     later = EVE_GAINS.format(f" as of {LATER}")
     assert await summary(client, change(f"group:out#member@user:eve until {LATER}")) == [later]
     assert await summary(client, change(delete=[pending], forbid=[pending])) == [later.replace("eve", "ann")]
-    assert await summary(client, change(delete=["doc:1#blocked"], require=[BAN])) == [EVE_GAINS.format("")]
     assert await summary(client, change(*ROWS, "doc:1$locked|boolean:false")) == ["unchanged"]
     locked = await summary(client, change("doc:1$locked|boolean:true"))
     assert locked == ["narrows: 1 user loses it on 1 doc, such as ann on doc:1"]
     assert (await refusal(summary(client, change(require=[pending]))))[0] is grpc.StatusCode.FAILED_PRECONDITION
-    assert pending in (await client.call("Preview.PreviewApply", preview_of(change(BAN)))).warning
+    ann = later.replace("eve", "ann")
+    assert await summary(client, change(delete=["doc:1#blocked"], require=[BAN])) == [EVE_GAINS.format(""), ann]
     lost = await client.call("Restrictions.PlanApply", change(delete=[pending]))
     assert [each.row for each in lost.restrictions] == [pending]
 
@@ -53,6 +53,8 @@ async def test_each_store_previews_timed_rows_attributes_and_preconditions(any_n
 async def test_a_preview_needs_the_role_read_and_its_tenant(node_with_keys):
     await filled(node_with_keys("admin"))
     assert await summary(node_with_keys("check,read"), change(delete=[BAN])) == [EVE_GAINS.format("")]
+    lost = await node_with_keys("check,read").call("Restrictions.PlanApply", change(delete=[BAN]))
+    assert [each.row for each in lost.restrictions] == [BAN]
     for roles in ("write-data", "admin of another tenant"):
         code, _ = await refusal(summary(node_with_keys(roles), change(delete=[BAN])))
         assert code is grpc.StatusCode.PERMISSION_DENIED

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from ringward.explain.impact import previewer, reach
+from ringward.explain.impact import reach
 from ringward.explain.impact.comparison import AccessComparison
 from ringward.explain.impact.data import TenantSnapshot
 from ringward.explain.impact.lookup import BatchLookup
@@ -159,7 +159,6 @@ async def test_the_limits_of_a_request_are_bounded(tenant):
     [
         (edits, "MAX_DELETED_ROWS", "the change deletes more than 0 rows"),
         (reach, "MAX_REACHED", "the change reaches more than 0 entities of a type"),
-        (previewer, "MAX_LATER_TIMES", "the change has more than 0 different starts and ends"),
     ],
 )
 async def test_what_lies_beyond_a_limit_is_unknown(tenant, monkeypatch, module, limit, reason):

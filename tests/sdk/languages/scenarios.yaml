@@ -355,7 +355,6 @@ scenarios:
       gives:
         may_widen: true
         may_narrow: false
-        warning: ""
         snap_token: $any
         permissions:
           - permission: document.view

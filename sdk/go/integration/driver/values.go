@@ -196,7 +196,7 @@ func (r request) change() ringward.Change {
 
 func plainPreview(p ringward.Preview) object {
 	return object{
-		"may_widen": p.MayWiden, "may_narrow": p.MayNarrow, "warning": p.Warning, "snap_token": p.SnapToken,
+		"may_widen": p.MayWiden, "may_narrow": p.MayNarrow, "snap_token": p.SnapToken,
 		"permissions": mapped(p.Permissions, func(i ringward.PermissionImpact) object {
 			return object{
 				"permission": i.Permission, "may_widen": i.MayWiden, "may_narrow": i.MayNarrow,

@@ -6198,7 +6198,6 @@ type PreviewResponse struct {
 	SnapToken     string                 `protobuf:"bytes,1,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
 	SchemaVersion string                 `protobuf:"bytes,2,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
 	Results       []*PermissionImpact    `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
-	Warning       string                 `protobuf:"bytes,4,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6252,13 +6251,6 @@ func (x *PreviewResponse) GetResults() []*PermissionImpact {
 		return x.Results
 	}
 	return nil
-}
-
-func (x *PreviewResponse) GetWarning() string {
-	if x != nil {
-		return x.Warning
-	}
-	return ""
 }
 
 type ReadRelationshipsRequest struct {
@@ -7170,14 +7162,13 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"attributes\x18\x06 \x03(\v2\x1c.ringward.goclient.Attribute\x128\n" +
 	"\tnot_after\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tnot_after\x12$\n" +
 	"\rtime_limit_ms\x18\x0e \x01(\rR\rtime_limit_ms\x12\x10\n" +
-	"\bexamples\x18\x0f \x01(\r\"\xa0\x01\n" +
+	"\bexamples\x18\x0f \x01(\r\"\x8f\x01\n" +
 	"\x0fPreviewResponse\x12\x1e\n" +
 	"\n" +
 	"snap_token\x18\x01 \x01(\tR\n" +
 	"snap_token\x12&\n" +
 	"\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x124\n" +
-	"\aresults\x18\x03 \x03(\v2#.ringward.goclient.PermissionImpact\x12\x0f\n" +
-	"\awarning\x18\x04 \x01(\t\"\x91\x02\n" +
+	"\aresults\x18\x03 \x03(\v2#.ringward.goclient.PermissionImpact\"\x91\x02\n" +
 	"\x18ReadRelationshipsRequest\x12\x1c\n" +
 	"\ttenant_id\x18\x01 \x01(\tR\ttenant_id\x12\x1e\n" +
 	"\n" +

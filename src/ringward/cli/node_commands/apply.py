@@ -19,6 +19,7 @@ from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.node_commands.warnings import (
     unmatched_wildcards,
     warn_of_restrictions,
+    warn_of_unmatched,
     warn_of_wildcards,
     written_warnings,
 )
@@ -79,6 +80,7 @@ def apply(
     try:
         request = apply_request(node.tenant, change)
         if dry_run:
+            warn_of_unmatched(node, delete)
             for warning in written_warnings(node, written):
                 warn(warning)
             _preview(node, request, options, output)

@@ -26,6 +26,7 @@ from ringward.cli.node_commands.warnings import (
     may_match_grants,
     unmatched_wildcards,
     warn_of_restrictions,
+    warn_of_unmatched,
     warn_of_wildcards,
     written_warnings,
 )
@@ -429,6 +430,7 @@ def _preview_deletion(node: NodeClient, patterns: Sequence[DataPattern], options
     else:
         warn(f"who gains or loses access is unknown: there are more than {_PATTERNS_PER_CALL} patterns")
     _print_stored(node, ((pattern, read_items(node, pattern)) for pattern in patterns), output)
+    warn_of_unmatched(node, patterns)
     if may_match_grants(node, patterns):
         warn("the deletion also removes matching relationships that have a condition, which are not listed")
     _warn_of_restrictions(node, patterns)

@@ -50,8 +50,6 @@ def preview_change(
         return None
     if not response.snap_token:
         give_up(f"{node.address} gave an empty answer, so who gains or loses access is unknown", code=FAILED)
-    if response.warning:
-        warn(response.warning)
     return response.results
 
 

@@ -56,12 +56,21 @@ def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> li
 
     Call it before a change.
     """
+    return [*islice(_unmatched(node, (each for each in patterns if wildcard_note(str(each)))), 1)]
+
+
+def warn_of_unmatched(node: NodeClient, patterns: Sequence[DataPattern]) -> None:
+    """Warn of the patterns that match nothing now, except those that ``warn_of_wildcards`` is for."""
+    for pattern in _unmatched(node, (each for each in patterns if not wildcard_note(str(each)))):
+        warn(f"nothing matches {str(pattern)!r}")
+
+
+def _unmatched(node: NodeClient, patterns: Iterable[DataPattern]) -> Iterator[DataPattern]:
     # The change itself will report an outage, and must work for a caller that may not read.
     with suppress(CallFailed):
-        for pattern in islice((each for each in patterns if wildcard_note(str(each))), _MAX_PROBES):
+        for pattern in islice(patterns, _MAX_PROBES):
             if not (any(read_items(node, pattern, page_size=1)) or may_match_grants(node, [pattern])):
-                return [pattern]
-    return []
+                yield pattern
 
 
 def may_match_grants(node: NodeClient, patterns: Sequence[DataPattern]) -> bool:

@@ -8,7 +8,6 @@ from itertools import chain
 
 from ringward.engine.lookup.equations import EVERYBODY, Place, SubjectIds
 from ringward.engine.plan import Plan
-from ringward.explain.impact.data import TenantSnapshot
 from ringward.explain.impact.name_pairs import NamePairs
 from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.schema.compiled import (
@@ -66,9 +65,6 @@ class AffectedMembers:
             # Of usersets, compare only the types that some relation can hold.
             passes += [(target, (kind, name)) for target in found if not target.relation or target in declared]
         self.passes = in_pass_order(passes)
-
-    async def find_entities(self, data: TenantSnapshot) -> None:
-        """See SideDifference; a definition applies to all entities."""
 
     def sources(self) -> None:
         """See SideDifference."""

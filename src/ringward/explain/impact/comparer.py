@@ -88,7 +88,7 @@ class SchemaComparer:
                 work.cancel()
                 await asyncio.gather(work, return_exceptions=True)
             interruption = work.result()
-            if warning := await warning_of_times(self._storage, self._invoker, data, compared="the present was"):
+            if warning := await self._warning_of_times(data):
                 yield response(progress=1, warning=warning)
         if (latest := (await resolver.resolve(wanted)).state.schema_version) != at.state.schema_version:
             raise FailedPrecondition(f"schema version {latest} was written during the comparison; compare again")
@@ -116,18 +116,16 @@ class SchemaComparer:
             return True
         return bool((await self._storage.schedule.read_pending(*at, where, page)).items)
 
+    async def _warning_of_times(self, data: TenantSnapshot) -> str:
+        """Return a warning if the tenant has timed relationships, else an empty text.
 
-async def warning_of_times(storage: Storage, invoker: Invoker, data: TenantSnapshot, *, compared: str) -> str:
-    """Return a warning if the tenant has timed relationships, else an empty text.
-
-    Args:
-        compared: The times that were compared, with a verb.
-
-    Raises:
-        SnapshotExpired: The tenant was deleted meanwhile, or a subject was erased.
-    """
-    page = await storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
-    if not page.items and not await invoker.tenants.has_times(data.tenant, data.snapshot):
-        return ""
-    example = f", such as {page.items[0]}" if page.items else ""
-    return f"only {compared} compared; access may differ further once timed relationships start or end{example}"
+        Raises:
+            SnapshotExpired: The tenant was deleted meanwhile, or a subject was erased.
+        """
+        page = await self._storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
+        if not page.items and not await self._invoker.tenants.has_times(data.tenant, data.snapshot):
+            return ""
+        example = f", such as {page.items[0]}" if page.items else ""
+        return (
+            f"only the present was compared; access may differ further once timed relationships start or end{example}"
+        )

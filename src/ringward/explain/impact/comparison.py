@@ -13,7 +13,7 @@ from dataclasses import replace
 from itertools import batched, groupby, islice
 
 from ringward.decision_log.context_mask import EVERYTHING
-from ringward.engine.lookup.equations import STRANGER, union
+from ringward.engine.lookup.equations import NOBODY, STRANGER, union
 from ringward.explain.impact.bitsets import BitExtent
 from ringward.explain.impact.data import ComparedSide, SideDifference
 from ringward.explain.impact.lookup import BatchLookup
@@ -69,11 +69,7 @@ class AccessComparison:
         passes = self._difference.passes
         if not passes:
             return
-        try:
-            await self._find_entities()
-        except LimitExceeded as error:
-            self._limits |= dict.fromkeys(self._passes_left, str(error))
-            return
+        await self._find_entities()
         self._total = sum(len(self._entities[key]) * len(names) for key, names in passes.items())
         # Passes are sorted by subject type, so those of one type share a lookup and its cache.
         for target, keys in groupby(passes, lambda key: key[0]):
@@ -104,8 +100,10 @@ class AccessComparison:
                 affected=member in self._difference.members,
                 incomplete=self._limits.get(member, interruption) if is_incomplete else "",
                 changes=changes,
-                may_widen=is_incomplete or not kinds <= _ONLY_NARROWS,
-                may_narrow=is_incomplete or not kinds <= _ONLY_WIDENS,
+                may_widen=(is_incomplete and can_change(self._difference, member, gaining=True))
+                or not kinds <= _ONLY_NARROWS,
+                may_narrow=(is_incomplete and can_change(self._difference, member, gaining=False))
+                or not kinds <= _ONLY_WIDENS,
             )
             is_new, is_removed = (
                 (member[0], one.names.name(*member)) not in one.plan.schema.reach for one in self._sides
@@ -114,7 +112,6 @@ class AccessComparison:
             yield impact
 
     async def _find_entities(self) -> None:
-        await self._difference.find_entities(self._sides[0].data)
         of_type: dict[str, Sequence[str]] = {}
         for (target, kind), names in self._difference.passes.items():
             hidden = {WILDCARD for one in self._sides if kind in one.plan.schema.wildcard_types}
@@ -146,17 +143,16 @@ class AccessComparison:
         """
         members = [(kind, name) for kind in names for name in names[kind]]
         named = union(self._difference.subjects(one, target, gaining=each) for one in members for each in (True, False))
-        if not named.is_complement:
-            return named.ids
+        among = None if named.is_complement else named.ids
         # ``@user.name`` takes a check for each user of the tenant, so this search leaves it undecided.
-        lookup = BatchLookup(self._sides, self._difference, target, checks_subjects=False)
+        lookup = BatchLookup(self._sides, self._difference, target, among=among, checks_subjects=False)
         with suppress(LimitExceeded):
             bits = await self._differing_at_sources(lookup)
             is_everywhere = any(STRANGER in self._entities[target, kind][-1:] for kind in names)
-            if bits < 0 and not is_everywhere and _reads_own_entity(self._sides[0], target, members):
+            if bits < 0 and among is None and not is_everywhere and _reads_own_entity(self._sides[0], target, members):
                 bits = await self._differing_in_passes(lookup, names)
-            return None if bits < 0 else lookup.bits.all_ids(bits)
-        return None
+            return among if bits < 0 else lookup.bits.all_ids(bits)
+        return among
 
     async def _differing_at_sources(self, lookup: BatchLookup) -> int:
         if (sources := self._difference.sources()) is None:
@@ -238,6 +234,14 @@ class AccessComparison:
                 found(entity_id, name, before, after, groups[entity_id])
                 await give_way()
             start += size
+
+
+def can_change(difference: SideDifference, member: MemberKind, *, gaining: bool) -> bool:
+    """Return whether any subject can gain a member, or lose it, whatever a comparison would find."""
+    targets = (
+        target for (target, kind), names in difference.passes.items() if kind == member[0] and member[1] in names
+    )
+    return any(difference.subjects(member, target, gaining=gaining) != NOBODY for target in targets)
 
 
 def _may_differ(before: BitExtent, after: BitExtent) -> int:

@@ -120,9 +120,6 @@ class SideDifference(Protocol):
     passes: Mapping[tuple[RelationTarget, str], Sequence[str]]
     edited: Set[tuple[str, str]]
 
-    async def find_entities(self, data: TenantSnapshot) -> None:
-        """Read what the other methods need from the first side; raise LimitExceeded if that is too much."""
-
     def sources(self) -> Iterable[Place] | None:
         """Return places such that a subject with the same decided answer at each has it everywhere; None if unknown."""
 

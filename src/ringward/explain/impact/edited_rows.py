@@ -43,19 +43,28 @@ class RowDifference:
     values: dict[EntityAttribute, AttributeValue | None] = field(default_factory=dict)
     entities: set[tuple[str, str]] = field(default_factory=set)
 
+    def add(self, row: RelationTuple, *, holds: bool) -> None:
+        """Add a relationship that holds in the second state, or that does not."""
+        if holds:
+            self.added.append(row)
+        else:
+            self.removed[row] = None
+        self.entities.add(row[:2])
+
     @classmethod
-    async def at(cls, edits: RowEdits, time: int) -> RowDifference:
-        """Return how the rows with a change differ from those without it, at a Unix time."""
+    async def at(cls, edits: RowEdits, time: int, *, or_later: bool = False) -> RowDifference:
+        """Return how the rows with a change differ from those without it, at a Unix time.
+
+        Args:
+            or_later: Also includes the differences of all later times. A row may then be both added and removed.
+        """
         found = cls()
         async for rows in in_slices(list(edits.tuples), _ROWS_PER_SLICE):
             for row in rows:
-                before, after = edits.tuples[row].holds_at(time)
-                if after and not before:
-                    found.added.append(row)
-                elif before and not after:
-                    found.removed[row] = None
-                if before != after:
-                    found.entities.add(row[:2])
+                edit = edits.tuples[row]
+                for before, after in set(map(edit.holds_at, edit.times_from(time) if or_later else [time])):
+                    if before != after:
+                        found.add(row, holds=after)
         async for keys in in_slices(list(edits.attributes), _ROWS_PER_SLICE):
             for key in keys:
                 old, new = edits.attributes[key]

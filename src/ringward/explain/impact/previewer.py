@@ -1,43 +1,40 @@
 """Handles the Preview service: compares access with and without a change of data.
 
-If rows of the change start or end later, or did so before it, access is compared again at each of those times.
+Access is compared for the present, and again at the later starts and ends that timeline.py selects.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from math import inf
 
 from ringward.api.rpc.data import DataService
 from ringward.api.rpc.writes.dry_run import DryRun
 from ringward.cluster.invoker.invoker import Invoker
-from ringward.explain.impact.comparer import warning_of_times
-from ringward.explain.impact.comparison import AccessComparison
+from ringward.explain.impact.comparison import AccessComparison, can_change
 from ringward.explain.impact.data import ComparedSide, TenantSnapshot
-from ringward.explain.impact.edited_rows import EditedRowsReader, RowDifference
+from ringward.explain.impact.edited_rows import RowDifference
 from ringward.explain.impact.limits import ComparisonLimits, ComparisonSlots
 from ringward.explain.impact.reach import ReachedPlaces, previewed_members
 from ringward.explain.impact.summary import summary_of
+from ringward.explain.impact.timed_inputs import TimedInputs
+from ringward.explain.impact.timeline import ChangeTimeline
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import current_call
 from ringward.model.errors import LimitExceeded
-from ringward.model.periods import ALWAYS
+from ringward.model.periods import Relationship
 from ringward.model.renames.names import NO_TRANSLATION
 from ringward.model.snapshot import encode_snap_token
-from ringward.model.turns import give_way, in_slices
+from ringward.model.turns import give_way
 from ringward.proto.ringward.v1 import preview_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest, DeleteRequest
-from ringward.proto.ringward.v1.insight_pb2 import AccessChange, PermissionImpact
+from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.storage.base import Storage
-from ringward.storage.edits import RowEdits
-
-MAX_LATER_TIMES = 20
-"""At how many starts and ends of a change access is compared."""
+from ringward.storage.matches import pages
+from ringward.storage.reads import Page, PageRequest, TupleFilter
 
 _SHARE_OF_DEADLINE = 0.8  # the rest is for sending what was found
-_ROWS_PER_SLICE = 500
-_COMPARED_TIMES = "the present and the times of the changed rows were"
 
 
 class PreviewService:
@@ -74,10 +71,11 @@ class PreviewService:
             interruption = await self._slots.run(change.tenant, preview.run, limit_s=limit_s)
         except LimitExceeded as error:
             interruption = str(error)
+        # Memory keeps what a subject had, so ask the store whether one was erased meanwhile.
+        await self._storage.schedule.read_pending(change.tenant, at.snapshot, TupleFilter(), PageRequest(1))
         return pb.PreviewResponse(
             snap_token=encode_snap_token(at.snapshot, self._storage.mark),
             schema_version=at.state.schema_version,
-            warning=await warning_of_times(self._storage, self._invoker, data, compared=_COMPARED_TIMES),
             results=await preview.results(interruption),
         )
 
@@ -96,42 +94,53 @@ class _ChangePreview:
             for kind, name in self._plan.derived(previewed_members)
         }
         self._running: tuple[int, AccessComparison] | None = None
-        self._has_further_times = True
+        self._reach: ReachedPlaces | None = None
+        self._reported: set[tuple[str, str, bytes]] = set()
+        self._is_finished = False
 
     async def run(self) -> None:
         """Compare access now, and at each later time; raise LimitExceeded if the change is too large."""
+        plan = self._plan
+        data = self._data
         now = self._change.rows.now
         edits = await self._change.rows.edits_by(self._change.change)
-        later, has_stored_times = await _later_times(edits, now)
-        times = [now, *later]
-        for time in times[: MAX_LATER_TIMES + 1]:
-            data = self._data
-            # Memory shows only the present, and its second may be earlier than ``now``.
-            if time != now or has_stored_times:
-                data = TenantSnapshot(self._storage, data.tenant, data.snapshot._replace(time=time))
-            comparison = await self._comparison(data, await RowDifference.at(edits, time))
+        self._reach = reach = await ReachedPlaces.of(plan, await RowDifference.at(edits, now, or_later=True))
+        schedule = self._storage.schedule
+        has_times = bool(reach.passes) and await self._storage.has_times(data.tenant, data.snapshot)
+        await reach.find_entities(data, partial(self._pages, schedule.read_pending) if has_times else None)
+        timeline = ChangeTimeline(plan, reach, now=now)
+        await timeline.add(edits.tuples)
+        if has_times:
+            read_timed = partial(self._pages, partial(schedule.read_pending, or_ending=True))
+            await timeline.add(await TimedInputs(plan, reach, edited=edits.tuples, read_timed=read_timed).find(data))
+        async for time, difference in timeline.times():
+            states = await timeline.sides_at(time, data, edits, difference.all_subjects())
+            before, after = (ComparedSide(plan, each, NO_TRANSLATION) for each in states)
+            comparison = AccessComparison(before, after, difference=difference, examples=self._examples)
             self._running = time, comparison
-            self._has_further_times = time != times[-1]
             await comparison.run()
             self._collect("")
-        if self._has_further_times:
-            raise LimitExceeded(f"the change has more than {MAX_LATER_TIMES} different starts and ends")
+        self._is_finished = True
 
     async def results(self, interruption: str) -> Iterable[PermissionImpact]:
         """Return the result for each reported member; see ``AccessComparison.results``."""
         self._collect(interruption)
-        for impact in self._impacts.values():
+        for member, impact in self._impacts.items():
             await give_way()
-            if self._has_further_times:
-                impact.MergeFrom(PermissionImpact(affected=True, may_widen=True, may_narrow=True))
-                impact.incomplete = impact.incomplete or interruption
+            if not self._is_finished:
+                may_widen, may_narrow = (
+                    self._reach is None or can_change(self._reach, member, gaining=each) for each in (True, False)
+                )
+                if may_widen or may_narrow:
+                    impact.MergeFrom(PermissionImpact(affected=True, may_widen=may_widen, may_narrow=may_narrow))
+                    impact.incomplete = impact.incomplete or interruption
             impact.summary.extend(summary_of(impact))
         return self._impacts.values()
 
-    async def _comparison(self, data: TenantSnapshot, rows: RowDifference) -> AccessComparison:
-        edited = replace(data, reader=EditedRowsReader(data.reader, rows))
-        sides = [ComparedSide(self._plan, each, NO_TRANSLATION) for each in (data, edited)]
-        return AccessComparison(*sides, difference=await ReachedPlaces.of(self._plan, rows), examples=self._examples)
+    def _pages(
+        self, read: Callable[..., Awaitable[Page[Relationship]]], where: TupleFilter
+    ) -> AsyncIterator[Sequence[Relationship]]:
+        return pages(partial(read, self._data.tenant, self._data.snapshot._replace(time=0), where))
 
     def _collect(self, interruption: str) -> None:
         """Add the results of the current comparison, without the changes that an earlier one has found too."""
@@ -141,9 +150,9 @@ class _ChangePreview:
         self._running = None
         for found in comparison.results(interruption):
             impact = self._impacts[found.entity_type, found.permission]
-            known = [*map(_without_time, impact.changes)]
             for change in found.changes:
-                if change not in known:
+                if (key := (found.entity_type, found.permission, change.SerializeToString())) not in self._reported:
+                    self._reported.add(key)
                     impact.changes.append(change)
                     if time != self._change.rows.now:
                         impact.changes[-1].as_of.FromSeconds(time)
@@ -151,22 +160,3 @@ class _ChangePreview:
             impact.may_widen |= found.may_widen
             impact.may_narrow |= found.may_narrow
             impact.incomplete = impact.incomplete or found.incomplete
-
-
-async def _later_times(edits: RowEdits, now: int) -> tuple[Sequence[int], bool]:
-    """Return the starts and ends after the present, in order, and whether an edited row is stored with times."""
-    times: set[int] = set()
-    has_stored_times = False
-    async for some in in_slices(list(edits.tuples.values()), _ROWS_PER_SLICE):
-        for edit in some:
-            has_stored_times |= edit.before not in (None, ALWAYS)
-            if edit.before != edit.after:
-                times.update(edit.times_from(now))
-    return sorted(times - {now}), has_stored_times
-
-
-def _without_time(change: AccessChange) -> AccessChange:
-    copy = AccessChange()
-    copy.CopyFrom(change)
-    copy.ClearField("as_of")
-    return copy

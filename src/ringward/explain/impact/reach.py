@@ -1,27 +1,32 @@
 """Finds the places and subjects that a change of data can affect, by following the schema in reverse from its rows.
 
-The stored links are enough to follow. A link that the change adds is one of its rows, where the search starts anyway.
+It follows the stored and the pending links. A link that the change adds is one of its rows, where it starts anyway.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set, Sized
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence, Set, Sized
+from copy import copy
 
-from ringward.engine.lookup.equations import EVERYBODY, NOBODY, OWN_ENTITY, Place, SubjectIds, union
+from ringward.engine.lookup.equations import EVERYBODY, NOBODY, OWN_ENTITY, Place, SubjectIds, intersection, union
 from ringward.engine.plan import Plan
 from ringward.explain.impact.affected import in_pass_order, linked_members, subject_types
 from ringward.explain.impact.data import TenantSnapshot
 from ringward.explain.impact.edited_rows import RowDifference
 from ringward.model.errors import LimitExceeded
+from ringward.model.periods import Relationship
 from ringward.model.tuples import WILDCARD
 from ringward.model.turns import in_slices
 from ringward.schema.compiled import RelationTarget
 from ringward.schema.dependencies import Edge, MemberKind, reachable
-from ringward.storage.reads import EntitiesHolding
+from ringward.storage.reads import EntitiesHolding, TupleFilter
 
 MAX_REACHED = 1_000_000
 """How many entities are followed for one relation or permission."""
+
+ReadRows = Callable[[TupleFilter], AsyncIterator[Sequence[Relationship]]]
+"""Yields the matching rows of the schedule in pages."""
 
 _MAX_NAMED_SUBJECTS = 10_000  # a change that names more counts as affecting everybody
 _IDS_PER_LISTING = 200
@@ -32,7 +37,14 @@ _Flow = tuple[MemberKind, bool]
 
 
 class ReachedPlaces:
-    """Implements ``SideDifference`` for two states of the data under one schema. Create it with ``of``."""
+    """Implements ``SideDifference`` for two states of the data under one schema.
+
+    Create it with ``of``, and call ``find_entities`` before a comparison.
+
+    Attributes:
+        of_type: The ids of the reached entities.
+        everywhere: The members that may differ on every entity.
+    """
 
     def __init__(self, plan: Plan, edited: Set[tuple[str, str]]) -> None:
         self.edited = edited
@@ -43,9 +55,9 @@ class ReachedPlaces:
         self._plan = plan
         # Dicts serve as ordered sets: sorting a million ids would hold up checks, and examples should be repeatable.
         self._starts: dict[MemberKind, dict[str, None]] = defaultdict(dict)
-        self._of_type: dict[str, dict[str, None]] = defaultdict(dict)
+        self.of_type: dict[str, dict[str, None]] = defaultdict(dict)
         self._reached: dict[MemberKind, set[str]] = defaultdict(set)
-        self._everywhere: Set[MemberKind] = set()
+        self.everywhere: Set[MemberKind] = set()
         # Subjects are written as ``type:id``. None stands for everybody.
         self._named: dict[_Flow, set[str] | None] = {}
         self._subjects: Mapping[_Flow, SubjectIds] = {}
@@ -60,24 +72,46 @@ class ReachedPlaces:
         found.passes = in_pass_order(found._passes())
         return found
 
-    async def find_entities(self, data: TenantSnapshot) -> None:
-        """See SideDifference."""
+    async def find_entities(self, data: TenantSnapshot, read_pending: ReadRows | None) -> None:
+        """Follow the links from the changed rows; raise LimitExceeded if they reach too many entities."""
         anywhere = (edge.kind for member in self.members for edge in self._edges_of(member) if edge.is_everywhere)
-        self._everywhere = reachable(anywhere, self._edges_of)
+        self.everywhere = reachable(anywhere, self._edges_of)
         waiting = defaultdict(dict[str, None], {member: ids.copy() for member, ids in self._starts.items()})
         while waiting:
             # The oldest first, so that the entities of one level are listed together.
             member = next(iter(waiting))
             reached = self._reached[member]
-            edges = [edge for edge in self._edges_of(member) if edge.kind not in self._everywhere]
+            edges = [edge for edge in self._edges_of(member) if edge.kind not in self.everywhere]
             async for ids in in_slices(list(waiting.pop(member)), _IDS_PER_LISTING):
                 new = sorted(set(ids) - reached)
                 reached.update(new)
-                self._of_type[member[0]].update(dict.fromkeys(new))
-                _ensure_within_limit(reached)
+                self.of_type[member[0]].update(dict.fromkeys(new))
+                ensure_within_limit(reached)
                 for edge in edges if new else ():
-                    await _follow(data, edge, member[0], new, found=waiting[edge.kind])
+                    await _follow(data, edge, member[0], new, read_pending=read_pending, found=waiting[edge.kind])
         self._subjects = self._spread(has_entities=True)
+
+    def newly_differing(self, before: ReachedPlaces, after: ReachedPlaces) -> ReachedPlaces:
+        """Return a copy with only the subjects for which a step in time can bring a new gain or loss.
+
+        Args:
+            before: What the step can affect without the change.
+            after: What it can affect with the change.
+        """
+        found = copy(self)
+        found._subjects = {  # noqa: SLF001 - a copy of this object
+            (member, gaining): intersection(
+                [ids, union([after._of(member, gaining=gaining), before._of(member, gaining=not gaining)])]
+            )
+            for (member, gaining), ids in self._subjects.items()
+        }
+        found.passes = in_pass_order(found._passes())  # noqa: SLF001
+        found.reported = sorted({(kind, name) for (_, kind), names in found.passes.items() for name in names})
+        return found
+
+    def all_subjects(self) -> SubjectIds:
+        """Return the subjects that may gain or lose anything, as ``type:id``."""
+        return union(self._subjects.values())
 
     def sources(self) -> Iterable[Place] | None:
         """See SideDifference."""
@@ -88,18 +122,18 @@ class ReachedPlaces:
 
     def entity_ids(self, entity_type: str, names: Sequence[str]) -> Iterable[str] | None:
         """See SideDifference."""
-        return None if any((entity_type, name) in self._everywhere for name in names) else self._of_type[entity_type]
+        return None if any((entity_type, name) in self.everywhere for name in names) else self.of_type[entity_type]
 
     def differs(self, place: Place) -> bool:
         """See SideDifference."""
         kind, entity_id, name = place
         if (kind, name) not in self.members:
             return False
-        return entity_id == OWN_ENTITY or (kind, name) in self._everywhere or entity_id in self._reached[kind, name]
+        return entity_id == OWN_ENTITY or (kind, name) in self.everywhere or entity_id in self._reached[kind, name]
 
     def subjects(self, member: MemberKind, target: RelationTarget, *, gaining: bool) -> SubjectIds:
         """See SideDifference."""
-        found = self._subjects.get((member, gaining), NOBODY)
+        found = self._of(member, gaining=gaining)
         if found.is_complement:
             return EVERYBODY
         prefix = f"{target.type}:"
@@ -149,7 +183,7 @@ class ReachedPlaces:
             member, gaining = waiting.pop()
             for edge in self._edges_of(member):
                 subjects = found[member, gaining]
-                is_listed = has_entities and member not in self._everywhere
+                is_listed = has_entities and member not in self.everywhere
                 if edge.is_everywhere and is_listed and len(self._reached[member]) <= _MAX_NAMED_SUBJECTS:
                     own = {f"{member[0]}:{one}" for one in self._reached[member]}
                     subjects = SubjectIds(frozenset(subjects.among(own)))
@@ -167,6 +201,9 @@ class ReachedPlaces:
                 is_affected = any(self.subjects(member, target, gaining=each) != NOBODY for each in (True, False))
                 if is_affected and (not target.relation or target in declared):
                     yield target, member
+
+    def _of(self, member: MemberKind, *, gaining: bool) -> SubjectIds:
+        return self._subjects.get((member, gaining), NOBODY)
 
     def _edges_of(self, member: MemberKind) -> Sequence[Edge]:
         return self._plan.reverse.edges.get(member, ())
@@ -190,7 +227,13 @@ def _declared_targets(plan: Plan) -> Set[RelationTarget]:
 
 
 async def _follow(
-    data: TenantSnapshot, edge: Edge, source_type: str, source_ids: Sequence[str], *, found: dict[str, None]
+    data: TenantSnapshot,
+    edge: Edge,
+    source_type: str,
+    source_ids: Sequence[str],
+    *,
+    read_pending: ReadRows | None,
+    found: dict[str, None],
 ) -> None:
     """Add the ids of the entities to which an edge leads to ``found``."""
     if edge.via is None:
@@ -199,9 +242,16 @@ async def _follow(
     relation, subject_relation = edge.via
     async for page in data.pages(EntitiesHolding(edge.kind[0], relation, source_type, subject_relation, source_ids)):
         found.update(dict.fromkeys(page))
-        _ensure_within_limit(found)
+        ensure_within_limit(found)
+    if read_pending:
+        async for rows in read_pending(
+            TupleFilter(edge.kind[0], (), relation, source_type, source_ids, subject_relation)
+        ):
+            found.update((row.entity_id, None) for row, _ in rows)
+            ensure_within_limit(found)
 
 
-def _ensure_within_limit(ids: Sized) -> None:
-    if len(ids) > MAX_REACHED:
-        raise LimitExceeded(f"the change reaches more than {MAX_REACHED} entities of a type")
+def ensure_within_limit(found: Sized, what: str = "entities of a type") -> None:
+    """Raise LimitExceeded for more than ``MAX_REACHED`` items."""
+    if len(found) > MAX_REACHED:
+        raise LimitExceeded(f"the change reaches more than {MAX_REACHED} {what}")

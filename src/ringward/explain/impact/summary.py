@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from itertools import groupby
 
 from ringward.explain.sentences import plural
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
+_MAX_LATER_TIMES = 3  # that get a line, for each kind of change
 _WORDS = {  # the verdict, and the verb for several subjects and for one
     pb.ACCESS_CHANGE_KIND_GAIN: ("widens", "gain", "gains"),
     pb.ACCESS_CHANGE_KIND_LOSS: ("narrows", "lose", "loses"),
@@ -22,10 +24,16 @@ def summary_of(impact: pb.PermissionImpact, *, is_new: bool = False, is_removed:
     Usersets and "any subject" get a line only if no plain type of subject changes in the same way.
     """
     lines = []
-    for _, of_kind in groupby(impact.changes, lambda change: (change.kind, change.as_of.seconds)):
+    later: dict[pb.AccessChangeKind, list[str]] = defaultdict(list)
+    for (kind, seconds), of_kind in groupby(impact.changes, lambda change: (change.kind, change.as_of.seconds)):
         changes = list(of_kind)
-        plain = [change for change in changes if change.subject_type and "#" not in change.subject_type]
-        lines += [_sentence(impact, change) for change in plain or changes]
+        later[kind] += [changes[0].as_of.ToJsonString()] if seconds else []
+        if len(later[kind]) <= _MAX_LATER_TIMES:
+            plain = [change for change in changes if change.subject_type and "#" not in change.subject_type]
+            lines += [_sentence(impact, change) for change in plain or changes]
+    for kind, times in later.items():
+        if rest := times[_MAX_LATER_TIMES:]:
+            lines.append(f"{_WORDS[kind][0]}: also at {_counted(len(rest), 'later time')}, up to {rest[-1]}")
     if impact.incomplete:
         lines.append(f"unknown: not all {plural(impact.entity_type)} were compared, because {impact.incomplete}")
     if not lines:
