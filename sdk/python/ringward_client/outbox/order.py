@@ -18,10 +18,22 @@ from math import inf
 from typing import NamedTuple
 
 from .denials import Denials
-from .tables import BATCH_SIZE, IS_OF_ENTITY, Database, Mark, Transaction, batches, mark_time, places, qualified
+from .tables import (
+    BATCH_SIZE,
+    IS_OF_ENTITY,
+    Database,
+    Mark,
+    Transaction,
+    batches,
+    mark_time,
+    oldest_of_stage,
+    places,
+    qualified,
+)
 
 _PAUSES_S = (0, 0.002, 0.005, 0.01, 0.015, 0.02)
 _LAST_TIME = 1e11  # later than any change, but not the horizon of none
+_HAS_START = "entity LIKE ? ESCAPE '!'"
 _FEW = BATCH_SIZE // 10
 
 
@@ -146,10 +158,9 @@ class Order:
         statement = f"{start} due_at > 0 AND error <> ''"
         values: list[object] = []
         if self._spans:
-            own = places(self._names)
-            statement = (
-                f"{start} due_at <= 0 AND {mark_time(transaction)} <= ? AND entity NOT IN ({own}) UNION ALL {statement}"
-            )
+            # ``+ 0`` keeps PostgreSQL from looking for the stages in an index of times.
+            is_earlier = f"due_at BETWEEN {1 - DeliveryStage.ALLOW} AND 0 AND {mark_time(transaction)} + 0 <= ?"
+            statement = f"{start} {is_earlier} AND entity NOT IN ({places(self._names)}) UNION ALL {statement}"
             values = [max(each.follows for each in self._spans.values()), *self._names]
         return bool(transaction.execute(f"{statement} LIMIT 1", values))
 
@@ -160,31 +171,35 @@ class Order:
         if asked := [each for each in needed if kinds[each] and self._is_loaded]:
             with self._database.transaction(is_snapshot=True) as transaction:
                 for each in asked:
-                    oldest = self._oldest_by_stage(transaction, kinds[each])
-                    horizons[each] = [min(oldest[:stage], default=inf) for stage in DeliveryStage]
+                    if each or _has_marks_of(transaction, kinds[each]):
+                        oldest = self._oldest_by_stage(transaction, kinds[each])
+                        horizons[each] = [min(oldest[:stage], default=inf) for stage in DeliveryStage]
         return horizons
 
     def _oldest_by_stage(self, transaction: Transaction, kinds: Collection[str]) -> list[float]:
         """Return the time of the oldest other mark of some types, for each stage but the last."""
         of_kinds, patterns = of_types(transaction, kinds)
-        oldest = (
-            f"(SELECT min(at) FROM others WHERE due_at = {-each})"
-            for each in DeliveryStage
-            if each < DeliveryStage.ALLOW
-        )
+        oldest = (oldest_of_stage(each, mark_time(transaction), "others") for each in range(DeliveryStage.ALLOW))
         ((*times,),) = transaction.execute(
-            f"WITH others AS NOT MATERIALIZED (SELECT due_at, {mark_time(transaction)} AS at FROM ringward_outbox"
-            f" WHERE changed_at IS NOT NULL AND {of_kinds} AND entity NOT IN ({places(self._names)}))"
-            f" SELECT {', '.join(oldest)}",
+            "WITH others AS NOT MATERIALIZED (SELECT * FROM ringward_outbox"
+            f" WHERE {of_kinds} AND entity NOT IN ({places(self._names)})) SELECT {', '.join(oldest)}",
             [*patterns, *self._names],
         )
         return [inf if each is None else each for each in times]
 
 
+def _has_marks_of(transaction: Transaction, kinds: Collection[str]) -> bool:
+    """Return whether some types have a mark that others may wait for. It looks by name, past a backlog of others."""
+    _, patterns = of_types(transaction, kinds)
+    is_blocking = f"due_at + 0 BETWEEN {1 - DeliveryStage.ALLOW} AND 0 AND {IS_OF_ENTITY}"
+    one = f"SELECT 1 FROM ringward_outbox WHERE {_HAS_START} AND {is_blocking}"
+    return bool(transaction.execute(f"{' UNION ALL '.join([one] * len(patterns))} LIMIT 1", patterns))
+
+
 def of_types(transaction: Transaction, kinds: Collection[str]) -> tuple[str, list[str]]:
     """Return a condition for the marks of some types that may be of the transaction's tenant, and its values."""
     starts = [each for kind in sorted(kinds) for each in (qualified(f"{kind}:", transaction.tenant), f"{kind}/")]
-    condition = " OR ".join(["entity LIKE ? ESCAPE '!'"] * len(starts))
+    condition = " OR ".join([_HAS_START] * len(starts))
     return f"({condition}) AND {IS_OF_ENTITY}", [re.sub("[!%_]", r"!\g<0>", each) + "%" for each in starts]
 
 

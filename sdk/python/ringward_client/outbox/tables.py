@@ -267,15 +267,22 @@ def mark_time(transaction: Transaction) -> str:
     return "0" if transaction.is_sqlite else "changed_at"
 
 
+def oldest_of_stage(stage: int, time_sql: str, source: str = "ringward_outbox") -> str:
+    """Return a subquery for the time of the oldest change in a stage. Its form asks for an index on both columns."""
+    return (
+        f"(SELECT {time_sql} FROM {source} WHERE due_at BETWEEN {-stage} AND {-stage}"  # noqa: S608 - constants
+        f" AND changed_at IS NOT NULL AND {IS_OF_ENTITY} ORDER BY due_at, changed_at LIMIT 1)"
+    )
+
+
 def is_next(time_sql: str = "changed_at") -> str:
     """Return the condition that a mark waits neither for a stage of an earlier change, nor behind a new mark.
 
     To be cheap, it ignores types and tenants.
     """
-    others = f"FROM ringward_outbox WHERE changed_at IS NOT NULL AND {IS_OF_ENTITY} AND due_at ="
-    waits = [f"due_at < {each} AND {time_sql} >= (SELECT min({time_sql}) {others} {each})" for each in (0, -1, -2)]
+    waits = [f"due_at < {-each} AND {time_sql} >= {oldest_of_stage(each, time_sql)}" for each in range(3)]
     # Without ``+ 0``, PostgreSQL would walk the primary key past all marks that wait.
-    waits.append(f"due_at < 0 AND id > (SELECT min(id + 0) {others} 0)")
+    waits.append(f"due_at < 0 AND id > (SELECT min(id + 0) FROM ringward_outbox WHERE due_at = 0 AND {IS_OF_ENTITY})")  # noqa: S608
     return f"NOT coalesce({' OR '.join(waits)}, false)"
 
 

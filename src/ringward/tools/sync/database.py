@@ -7,6 +7,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import count
 from typing import Any
 
@@ -19,6 +20,10 @@ from ringward.tools.sync.selects import select
 
 INSTALL_STEP = "run `ringward sync install`"
 
+# The outbox changes too fast for statistics, so the planner would read a whole backlog for each batch.
+_BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off"
+_BY_ANY_PLAN = "SET LOCAL enable_seqscan = DEFAULT; SET LOCAL enable_bitmapscan = DEFAULT"
+
 
 class SyncTransaction:
     """Implements ``Transaction``."""
@@ -27,15 +32,21 @@ class SyncTransaction:
     schema = SCHEMA
 
     def __init__(self, connection: BlockingConnection, tenant: str = "") -> None:
-        self.connection = connection
+        self._connection = connection
         self.tenant = tenant
+
+    @cached_property
+    def connection(self) -> BlockingConnection:
+        """The connection, for reading the application's tables."""
+        self._connection.run_script(_BY_ANY_PLAN)
+        return self._connection
 
     def execute(self, statement: str, values: Sequence[object] = ()) -> Sequence[Any]:
         """See Transaction."""
         numbers = count(1)
         if values:
             statement = re.sub(r"\?", lambda _: f"${next(numbers)}", statement)
-        return self.connection.fetch(statement, *values)
+        return self._connection.fetch(statement, *values)
 
     def select(
         self, source: Source, ids: Collection[str] | None, subjects: Collection[str] | None = None
@@ -98,7 +109,8 @@ class SyncDatabase:
         only the new file knows.
         """
         connection = self.connections.current
-        with connection.transaction(is_snapshot=is_snapshot, then=self.file_check if is_snapshot else ""):
+        first = f"{self.file_check}; {_BY_INDEX}" if is_snapshot else ""
+        with connection.transaction(is_snapshot=is_snapshot, then=first):
             yield SyncTransaction(connection, self.tenant)
 
     def sleep(self, seconds: float) -> None:

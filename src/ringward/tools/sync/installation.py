@@ -77,9 +77,9 @@ BEGIN
     moment := extract(epoch FROM clock_timestamp());
     IF (SELECT min(due_at) FROM ringward_outbox) <= moment THEN
       RETURN QUERY SELECT entity FROM (
-        (SELECT entity, 2 * row_number() OVER (ORDER BY changed_at DESC ROWS CURRENT ROW) AS place
-         FROM ringward_outbox AS mark WHERE due_at = 0 AND changed_at IS NOT NULL AND {_IS_DUE}
-         ORDER BY changed_at DESC LIMIT most / 2) UNION ALL
+        (SELECT entity, 2 * row_number() OVER (ORDER BY due_at DESC, changed_at DESC ROWS CURRENT ROW) AS place
+         FROM ringward_outbox AS mark WHERE due_at BETWEEN 0 AND 0 AND changed_at IS NOT NULL AND {_IS_DUE}
+         ORDER BY due_at DESC, changed_at DESC LIMIT most / 2) UNION ALL
         (SELECT entity, 2 * row_number() OVER (ORDER BY id) + 1 FROM ringward_outbox AS mark
          WHERE {_IS_DUE} AND {IS_NEXT} ORDER BY id LIMIT most / 2)
       ) AS both_ends GROUP BY entity ORDER BY min(place);

@@ -206,7 +206,7 @@ class SyncTarget:
         )
         after = infix[:-1] + chr(ord(infix[-1]) + 1)
         names: list[str] = []
-        with self.database.transaction() as transaction:
+        with self.database.transaction(is_snapshot=True) as transaction:
             for kind in self.database.declarations.keys() - self._unreadable.keys():
                 values = [kind + infix, kind + after, limit - len(names)]
                 names += (each for (each,) in transaction.execute(statement, values))
