@@ -10,7 +10,7 @@ from ringward.engine.grants.rows import GrantRows, ScheduleReads
 from ringward.engine.grants.values import Grant, GrantList, GrantsRequest
 from ringward.engine.plan import Plan
 from ringward.model.attributes import AttributeKind
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import InvalidRequest, NotFound, OutsideSchema
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.schema.admission import admit_subject_type
@@ -56,12 +56,15 @@ async def list_grants(
 
 def _ensure_known(schema: CompiledSchema, request: GrantsRequest) -> None:
     """Raise an error for a mistyped name, which would otherwise look like a permission that nobody has."""
-    admit_subject_type(schema, request.entity.type, request.permission)
+    try:
+        admit_subject_type(schema, request.entity.type, request.permission)
+        if request.subject is not None:
+            admit_subject_type(schema, request.subject.type, request.subject.relation)
+    except NotFound as error:
+        raise OutsideSchema(str(error), error.code) from None
     kind = schema.entities[request.entity.type].attributes.get(request.permission, AttributeKind.BOOLEAN)
     if kind is not AttributeKind.BOOLEAN:
         raise InvalidRequest(f"{request.permission!r} is an attribute that is not a boolean; ask for a permission")
-    if request.subject is not None:
-        admit_subject_type(schema, request.subject.type, request.subject.relation)
 
 
 def _row_of(grant: Grant) -> RelationTuple | None:

@@ -205,6 +205,8 @@ def test_it_lists_the_same_history_after_a_rollback(site):
     site.run("new", f"data write {CY} --until 2099-01-01T00:00Z")
     token = json.loads(site.run("new", f"data write {EVE} --output jsonl"))["snap_token"]
     history, rows = site.history(), site.run("new", "data read")
+    for entry in history:
+        entry.pop("renamed_tuple", None)  # derived, and only by this release
     assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 0
     site.run("new", f"data delete {BEN}", code=2)
     for is_restarted in (False, True):

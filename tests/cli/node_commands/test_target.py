@@ -21,6 +21,7 @@ CHANGING = [
 READING = [
     "schema diff f", "schema list", "schema read", "schema write f --dry-run", "data count doc", "data read doc",
     "data token", "data watch", "data delete doc --dry-run", "check x", "lookup x", "filter x --column c", "explain x",
+    "grants a:b#c",
     "replay f", "import f --dry-run", "export f", "compare f", "reconcile db", "sync reconcile db",
     "decisions", "history", "erase user:zoe --dry-run", "tenant list", "undo --dry-run", "lease show",
     "bench checks f", "shadow --host localhost --primary localhost:3",

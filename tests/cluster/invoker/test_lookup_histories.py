@@ -88,7 +88,10 @@ class PagedHistory:
         scope = chance.choice(({}, {}, {}, {"group": frozenset(IDS[:1])}))
         users = SubjectsRequest("t1", entity, asked.permission, subject.type, subject.relation, **common)
         yield "entities", EntitiesRequest("t1", entity.type, asked.permission, subject, DEEP, scope=scope, **common)
-        yield chance.choice(("subjects", "subject_list")), users
+        method = chance.choice(("subjects", "subject_list"))
+        definition = self.plan.schema.entities.get(subject.type)
+        is_known = definition and (not subject.relation or definition.has_member(subject.relation))
+        yield method if is_known else "subjects", users  # the other refuses an unknown type
 
     async def run(self):
         async with kept_running(self.node.indexes.run):

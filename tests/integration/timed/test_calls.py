@@ -1,46 +1,24 @@
 """The calls of a node write, read, watch and explain timed relationships."""
 
 from datetime import UTC, datetime
-from functools import partial
 
 import grpc
 import pytest
 
-from ringward.api.settings import WatchSettings
 from ringward.convert import period_from_proto, tuple_from_proto
-from ringward.node.node import open_node
-from ringward.node.settings import DatabaseEngine, DatabaseSettings, NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import insight_pb2, relationships_pb2
-from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.sqlite import SqliteStorage
 from ringward_client import AsyncClient, Subjects, operations
 from ringward_client.steps import turn_page
 from tests.integration.timed.grants import ANN, BEN, SCHEMA, apply, period, timed
+from tests.integration.timed.nodes import channel, node
 from tests.support.client import Client, check_request, explanation, tuple_message
 from tests.support.patience import PATIENCE_S
 
+__all__ = ("channel", "node")
+
 VIEW = "doc:1#view@user:ann"
-
-
-@pytest.fixture
-async def node(clock, monkeypatch):
-    database = DatabaseSettings()
-    if clock.uri:
-        database = DatabaseSettings(DatabaseEngine.POSTGRES, postgres=PostgresSettings(clock.uri))
-    monkeypatch.setattr(SqliteStorage, "open", partial(SqliteStorage.open, clock=clock))
-    settings = NodeSettings(
-        host="127.0.0.1", grpc_port=0, database=database, watch=WatchSettings(enabled=True), grace_s=0.1
-    )
-    async with open_node(settings) as opened:
-        yield opened
-
-
-@pytest.fixture
-async def channel(node):
-    async with grpc.aio.insecure_channel(node.grpc_address) as opened:
-        yield opened
 
 
 @pytest.fixture

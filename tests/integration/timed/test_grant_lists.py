@@ -4,7 +4,7 @@ import grpc
 import pytest
 
 from tests.integration.timed.grants import apply, timed
-from tests.integration.timed.test_calls import channel, node
+from tests.integration.timed.nodes import channel, node
 from tests.support.client import Client, explanation
 from tests.support.grant_lists import grant_lines, grants_request
 
