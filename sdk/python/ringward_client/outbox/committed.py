@@ -65,21 +65,23 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt]) -> None
 
 
 def _deliver(delivery: Delivery, entities: Collection[str]) -> None:
-    """Deliver some entities, and also the earlier changes that they must follow, unless those are a backlog."""
+    """Deliver some entities, and also the earlier changes that they must follow; of a backlog only one batch."""
     database = delivery.database
     deadline = time.monotonic() + _WAIT_FOR_LEASE_S
     results = [*delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S)]
     if busy := sum(len(each.busy) for each in results):
         log.warning("%d changes are left to the worker: another delivery has them", busy)
+    has_time = True
     while waiting := {*entities}.intersection(entity for each in results for entity in each.waiting):
-        with database.transaction(is_snapshot=True) as transaction:
-            due = due_entities(transaction, except_types=())
-        if time.monotonic() > deadline or len(due) > BATCH_SIZE // 2:
+        if not has_time:
             log.warning("%d changes are left to the worker: they must follow earlier ones", len(waiting))
             return
+        with database.transaction(is_snapshot=True) as transaction:
+            due = due_entities(transaction, except_types=())
         resolve(database, due)
-        others = (each for each in due if each.partition(":")[0] in database.declarations)
-        results = [*delivery.deliver_waiting(waiting.union(others), wait_s=deadline - time.monotonic())]
+        others = [each for each in due if each.partition(":")[0] in database.declarations]
+        results = [*delivery.deliver_waiting(dict.fromkeys([*others, *waiting]), wait_s=deadline - time.monotonic())]
+        has_time = time.monotonic() < deadline and len(due) <= BATCH_SIZE // 2
 
 
 def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]:

@@ -25,7 +25,6 @@ from .tables import (
     Mark,
     Transaction,
     batches,
-    mark_time,
     oldest_of_stage,
     places,
     qualified,
@@ -159,7 +158,7 @@ class Order:
         values: list[object] = []
         if self._spans:
             # ``+ 0`` keeps PostgreSQL from looking for the stages in an index of times.
-            is_earlier = f"due_at BETWEEN {1 - DeliveryStage.ALLOW} AND 0 AND {mark_time(transaction)} + 0 <= ?"
+            is_earlier = f"due_at BETWEEN {1 - DeliveryStage.ALLOW} AND 0 AND changed_at + 0 <= ?"
             statement = f"{start} {is_earlier} AND entity NOT IN ({places(self._names)}) UNION ALL {statement}"
             values = [max(each.follows for each in self._spans.values()), *self._names]
         return bool(transaction.execute(f"{statement} LIMIT 1", values))
@@ -179,7 +178,7 @@ class Order:
     def _oldest_by_stage(self, transaction: Transaction, kinds: Collection[str]) -> list[float]:
         """Return the time of the oldest other mark of some types, for each stage but the last."""
         of_kinds, patterns = of_types(transaction, kinds)
-        oldest = (oldest_of_stage(each, mark_time(transaction), "others") for each in range(DeliveryStage.ALLOW))
+        oldest = (oldest_of_stage(each, "others") for each in range(DeliveryStage.ALLOW))
         ((*times,),) = transaction.execute(
             "WITH others AS NOT MATERIALIZED (SELECT * FROM ringward_outbox"
             f" WHERE {of_kinds} AND entity NOT IN ({places(self._names)})) SELECT {', '.join(oldest)}",
@@ -215,14 +214,16 @@ def _spans_of(transaction: Transaction, marks: Collection[Mark]) -> dict[str, _C
 
     A transaction that began later may have committed earlier. So in a backlog, a new mark follows all others, and the
     mark that replaces it is queued behind them. Without a backlog, that would only delay it for the next arrivals.
+    But SQLite always needs it, since its marks have the time of their statement, and not of their transaction.
     """
     fresh = {each.entity for each in marks if not each.due_at}
-    if fresh and not transaction.execute(f"SELECT 1 FROM ringward_outbox WHERE due_at = 0 LIMIT 1 OFFSET {_FEW}"):
+    backlog = f"SELECT 1 FROM ringward_outbox WHERE due_at = 0 LIMIT 1 OFFSET {_FEW}"
+    if fresh and not (transaction.is_sqlite or transaction.execute(backlog)):
         fresh.clear()
     spans: dict[str, _ChangeTimes] = {}
     for mark in marks:
         if mark.changed_at is not None:
-            at = 0.0 if transaction.is_sqlite else mark.changed_at  # as in ``mark_time``
+            at = mark.changed_at
             oldest, newest, _ = spans.get(mark.entity, (at, at, at))
             newest = max(newest, at)
             spans[mark.entity] = _ChangeTimes(min(oldest, at), newest, _LAST_TIME if mark.entity in fresh else newest)

@@ -258,29 +258,20 @@ def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
         transaction.execute(f"DELETE FROM ringward_outbox WHERE id IN ({places(part)})", part)  # noqa: S608 - constants
 
 
-def mark_time(transaction: Transaction) -> str:
-    """Return the SQL for the time that orders marks.
-
-    On PostgreSQL it is the start of the mark's transaction. SQLite has only that of a statement, so all marks may be of
-    one transaction.
-    """
-    return "0" if transaction.is_sqlite else "changed_at"
-
-
-def oldest_of_stage(stage: int, time_sql: str, source: str = "ringward_outbox") -> str:
+def oldest_of_stage(stage: int, source: str = "ringward_outbox") -> str:
     """Return a subquery for the time of the oldest change in a stage. Its form asks for an index on both columns."""
     return (
-        f"(SELECT {time_sql} FROM {source} WHERE due_at BETWEEN {-stage} AND {-stage}"  # noqa: S608 - constants
+        f"(SELECT changed_at FROM {source} WHERE due_at BETWEEN {-stage} AND {-stage}"  # noqa: S608 - constants
         f" AND changed_at IS NOT NULL AND {IS_OF_ENTITY} ORDER BY due_at, changed_at LIMIT 1)"
     )
 
 
-def is_next(time_sql: str = "changed_at") -> str:
+def is_next() -> str:
     """Return the condition that a mark waits neither for a stage of an earlier change, nor behind a new mark.
 
     To be cheap, it ignores types and tenants.
     """
-    waits = [f"due_at < {-each} AND {time_sql} >= {oldest_of_stage(each, time_sql)}" for each in range(3)]
+    waits = [f"due_at < {-each} AND changed_at >= {oldest_of_stage(each)}" for each in range(3)]
     # Without ``+ 0``, PostgreSQL would walk the primary key past all marks that wait.
     waits.append(f"due_at < 0 AND id > (SELECT min(id + 0) FROM ringward_outbox WHERE due_at = 0 AND {IS_OF_ENTITY})")  # noqa: S608
     return f"NOT coalesce({' OR '.join(waits)}, false)"
@@ -294,7 +285,7 @@ def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> 
     rows = transaction.execute(
         "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ?"  # noqa: S608 - constants
         f" AND coalesce((SELECT ends_at FROM ringward_leases WHERE entity = mark.entity), 0) <= ?{others}"
-        f" AND {is_next(mark_time(transaction))} ORDER BY id LIMIT {BATCH_SIZE}",
+        f" AND {is_next()} ORDER BY id LIMIT {BATCH_SIZE}",
         [time.time()] * 2 + [each for kind in except_types for each in (len(kind) + 1, f"{kind}:", f"{kind}/")],
     )
     return [*dict.fromkeys(entity for (entity,) in rows)]
