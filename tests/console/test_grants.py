@@ -111,9 +111,9 @@ async def test_wildcards_and_conditions_are_in_words(visit, page):
     await expect(cells(page, "every user as viewer of doc:open")).to_have_count(5)
     await expect(cells(page, "the attribute public is true for doc:open")).to_have_count(5)
     await visit("entity=doc:open&permission=edit")
-    await expect(column(page, "Limits")).to_have_text(["It counts only together with something else."] * 3)
-    # The relation declares no wildcard, so this is one user.
-    await expect(cells(page, "user:* as owner of doc:open")).to_have_count(5)
+    await expect(column(page, "Limits")).to_have_text(["It counts only together with something else."] * 2)
+    # The relation declares no wildcard, so its row for `user:*` is left out.
+    await expect(rows(page).filter(has_text="as owner of doc:open")).to_have_count(0)
     await expect(cells(page, "any user for whom trained holds")).to_have_count(5)
     await expect(cells(page, "whenever the rule is_open(closes) holds for doc:open")).to_have_count(5)
 
