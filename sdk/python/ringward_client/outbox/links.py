@@ -122,12 +122,10 @@ class Links:
 
     @cached_property
     def _targets(self) -> Mapping[str, set[str]]:
-        """What the tables link each entity to, for the changed entities and all their old and new ancestors."""
+        """What the tables link each entity to, for the changed entities and all their ancestors."""
         database = self.database
         targets: dict[str, set[str]] = {}
-        level = {each.entity for each in self.found} | {
-            each.subject for each in filter(self.denials.is_link, self.found)
-        }
+        level = {each.entity for each in self.found}
         with database.transaction(is_snapshot=True) as transaction:
             while level:
                 targets |= {each: set() for each in level}
