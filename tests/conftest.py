@@ -16,6 +16,7 @@ from hypothesis.internal.conjecture import providers
 from hypothesis.internal.entropy import deterministic_PRNG
 
 from ringward.model import pacer, turns
+from tests.support.environment import isolate
 from tests.support.postgres import Databases
 
 # A busy machine is no failure, and the same commit gives the same result. --hypothesis-profile=random looks for more.
@@ -40,14 +41,7 @@ pacer.RECENT_S = -1
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
-# Nodes of tests send only to the tests' own collectors, and Google's libraries look for no metadata server.
-for _name in [name for name in os.environ if name.startswith("OTEL_")]:
-    del os.environ[_name]
-# A developer's shell may name a real node.
-for _name in ("ADDRESS", "TENANT", "CONTEXT", "TOKEN", "TIMEOUT", "TLS", "TLS_CA", "TLS_CERT", "TLS_KEY", "TLS_NAME"):
-    os.environ.pop(f"RINGWARD_{_name}", None)
-os.environ["NO_GCE_CHECK"] = "true"
-os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # its threads also log between tests, when nothing is captured
+isolate(os.environ)
 
 _BENCH = Path(__file__).with_name("bench")  # the benchmark is no part of a node
 _ONLY_EXTENDED = (_BENCH, _BENCH.with_name("kubernetes"), _BENCH.parent / "api" / "rest" / "test_fuzz.py")
