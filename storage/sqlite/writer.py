@@ -7,10 +7,12 @@ import sqlite3
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
+from math import ceil
+from pathlib import Path
 from threading import BoundedSemaphore, Event, Lock
 
 from ringward.model.current_call import waiting_for
-from ringward.model.errors import ErrorCode, Unavailable
+from ringward.model.errors import ErrorCode, StorageFailed, Unavailable
 from ringward.storage.sqlite.connection import DRIVER_ERRORS, translated
 from ringward.storage.write_queue import queue_full
 
@@ -23,6 +25,7 @@ class SqliteWriter:
 
     Args:
         gate: The connection's lock.
+        place: The path of the file, or a name for a store in memory.
         ensure_in_place: Raises if the file has been removed or replaced.
 
     Attributes:
@@ -83,7 +86,7 @@ class SqliteWriter:
     async def rewrite_file(self) -> None:
         """Rebuild the file and empty its log, so that no bytes of deleted rows are left.
 
-        Raises as ``run``.
+        This needs free space of up to twice the file's size in its folder. Raises as ``run``.
         """
         self.ensure_open()
         await asyncio.wrap_future(self._thread.submit(self._rewrite_file))
@@ -137,19 +140,25 @@ class SqliteWriter:
         return result
 
     def _rewrite_file(self) -> None:
-        execute = self._connection.execute
         try:
             with self.long_work(), self._gate:
-                execute("PRAGMA auto_vacuum = INCREMENTAL")  # see ``free_space.py``
-                execute("PRAGMA temp_store = FILE")  # the copy is as large as the database
-                try:
-                    execute("VACUUM")
-                finally:
-                    execute("PRAGMA temp_store = MEMORY")
+                self._connection.execute("PRAGMA auto_vacuum = INCREMENTAL")  # see ``free_space.py``
+                with _temporary_files_in(Path(self._place).parent, self._connection):
+                    self._connection.execute("VACUUM")
             if not self._empty_log():
                 raise Unavailable(f"the store {self._place} is being read by another process", ErrorCode.DATASTORE)
         except DRIVER_ERRORS as error:
+            # The log may hold much of the copy, and would keep the disk full.
+            with suppress(StorageFailed, Unavailable):
+                self._empty_log()
+            if getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL:
+                raise self._no_room_to_rewrite() from error
             raise translated(error, place=self._place, code=ErrorCode.DATASTORE) from error
+
+    def _no_room_to_rewrite(self) -> StorageFailed:
+        needed_mib = ceil(2 * Path(self._place).stat().st_size / 2**20)  # for the copy, and for the log
+        problem = f"cannot be rewritten without up to {needed_mib} MiB of free space in its folder"
+        return StorageFailed(f"the store {self._place} {problem}", ErrorCode.DATASTORE)
 
     def _empty_log(self) -> bool:
         """Return whether the log could be emptied."""
@@ -164,6 +173,24 @@ class SqliteWriter:
         with suppress(sqlite3.Error):  # the caller gets the first error; the next BEGIN reports a broken connection
             if self._connection.in_transaction:  # some errors roll back by themselves
                 self._connection.execute("ROLLBACK")
+
+
+@contextmanager
+def _temporary_files_in(folder: Path, connection: sqlite3.Connection) -> Iterator[None]:
+    """Put a connection's temporary data into a folder instead of memory, for a copy as large as the database.
+
+    The system's temporary folder may be small, in memory, or on a disk that is not meant for this data. SQLite unlinks
+    such a file when it opens it, so unlike with VACUUM INTO, no copy outlives a crash.
+    """
+    quoted = str(folder).replace("'", "''")
+    try:
+        with suppress(UnicodeEncodeError):  # SQL cannot name such a folder, which leaves SQLite's default
+            connection.execute(f"PRAGMA temp_store_directory = '{quoted}'")
+        connection.execute("PRAGMA temp_store = FILE")
+        yield
+    finally:
+        connection.execute("PRAGMA temp_store = MEMORY")
+        connection.execute("PRAGMA temp_store_directory = ''")  # the setting holds for the whole process
 
 
 class _ThreadPause:
