@@ -266,11 +266,20 @@ class TimeReader(Protocol):
     async def now(self) -> datetime:
         """Return the time of the clock that dates transactions."""
 
+    async def wait_for_writes(self, tenant: str, time: datetime) -> None:
+        """Return once no running write of a tenant's data or schema can be dated up to a time, which has passed.
+
+        A write is dated before it commits. So only after this call is the tenant's state at that time final.
+        """
+
     async def snapshot_at(self, time: datetime) -> Snapshot:
-        """Return the state at a time; for a future time the newest.
+        """Return the state at a time, as far as it is committed; for a future time the newest.
 
         Raises SnapshotExpired for one from before the horizon.
         """
+
+    async def is_same_state(self, tenant: str, snapshot: Snapshot, other: Snapshot) -> bool:
+        """Return whether two snapshots see the same transactions of a tenant; False if one is behind the horizon."""
 
     async def oldest_time(self, tenant: str) -> datetime | None:
         """Return the earliest time at which a tenant can be read; None if no state is gone.

@@ -56,6 +56,7 @@ from ringward.storage.postgres.write.decisions import PostgresDecisions
 from ringward.storage.postgres.write.groups import GroupCommitter
 from ringward.storage.postgres.write.history import PostgresHistory
 from ringward.storage.postgres.write.lease import PostgresLease
+from ringward.storage.postgres.write.locks import locks_on_tenant_and_schemas
 from ringward.storage.postgres.write.scans import PostgresRunner
 from ringward.storage.postgres.write.schedule import PostgresSchedule
 from ringward.storage.postgres.write.writer import PostgresWriter
@@ -118,7 +119,9 @@ class PostgresStorage:
         self.schedule: ScheduleStore = schedule
         self.keys: KeyScanner = PostgresKeyScanner(reads)
         self.feed: ChangeFeed = PostgresChangeReader(heads, pools.writer, self._notifier)
-        self.times: TimeReader = PostgresTimeReader(pools.writer, reads)
+        self.times: TimeReader = PostgresTimeReader(
+            pools.writer, reads, lambda tenant: locks_on_tenant_and_schemas(tenant).keys
+        )
         self.schemas: SchemaStore = PostgresSchemas(pools, heads, writer, clock)
         self.tenants: TenantStore = PostgresTenants(pools, heads, writer)
         self.bundles: BundleStore = PostgresBundles(pools, heads, writer)

@@ -91,6 +91,7 @@ class SqliteStorage:
             place=place,
             max_waiting=settings.max_waiting_writes,
             ensure_in_place=ownership.ensure_in_place if ownership is not None else lambda: None,
+            clock=clock,
         )
         self._entities = SqliteEntityReader(reader, commit_range)
         self._lists = SqliteListReader(reader, commit_range)
@@ -106,7 +107,7 @@ class SqliteStorage:
         self.schedule: ScheduleStore = schedule
         self.keys: KeyScanner = SqliteKeyScanner(reader, commit_range, feed)
         self.feed: ChangeFeed = feed
-        self.times: TimeReader = SqliteTimeReader(reader, commit_range, feed, clock)
+        self.times: TimeReader = SqliteTimeReader(reader, commit_range, feed, writer=self._writer, clock=clock)
         self.schemas: SchemaStore = self._schemas
         self.tenants: TenantStore = SqliteTenants(reader, commit_range, committer)
         self.bundles: BundleStore = SqliteBundles(reader, committer)

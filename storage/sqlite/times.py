@@ -7,20 +7,24 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from ringward.model.attributes import Attribute
+from ringward.model.current_call import waiting_for
 from ringward.model.erasure import TenantHorizon
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
 from ringward.model.turns import give_way
+from ringward.model.waiting import poll_while
 from ringward.storage.base import StoredSince, state_expired
 from ringward.storage.schedule import PENDING
 from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, microseconds
 from ringward.storage.sqlite.reader import CommitRange, Execute, Reader
+from ringward.storage.sqlite.writer import SqliteWriter
 from ringward.storage.tables import TUPLES
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _NEXT_COMMIT = "SELECT number, created_at_us FROM commits WHERE number >= ? ORDER BY number LIMIT 1"
+_COMMIT_BETWEEN = "SELECT 1 FROM commits WHERE tenant = ? AND number >= ? AND number < ? LIMIT 1"
 _NEXT_HOUR = "SELECT number, created_at_us FROM hours_of_commits WHERE number >= ? ORDER BY number LIMIT 1"
 _LAST_DELETION = "SELECT max(number) FROM deletions_of_tenants WHERE tenant = ?"
 _HORIZONS = """
@@ -48,8 +52,15 @@ class SqliteTimeReader:
     """Reads the times of commits."""
 
     def __init__(
-        self, reader: Reader, commit_range: CommitRange, feed: SqliteChangeReader, clock: Callable[[], float]
+        self,
+        reader: Reader,
+        commit_range: CommitRange,
+        feed: SqliteChangeReader,
+        *,
+        writer: SqliteWriter,
+        clock: Callable[[], float],
     ) -> None:
+        self._writer = writer
         self._clock = clock
         self._feed = feed
         self._reader = reader
@@ -58,6 +69,16 @@ class SqliteTimeReader:
     async def now(self) -> datetime:
         """See TimeReader."""
         return _time_of(microseconds(self._clock()))
+
+    async def wait_for_writes(self, tenant: str, time: datetime) -> None:  # noqa: ARG002 - all share one writer
+        """See TimeReader; this waits for the open transaction of any tenant."""
+
+        async def is_running() -> bool:
+            since = self._writer.busy_since
+            return since is not None and _time_of(microseconds(since)) <= time
+
+        with waiting_for("store"):
+            await poll_while(is_running)
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """See TimeReader.
@@ -79,6 +100,12 @@ class SqliteTimeReader:
         if low == self._commit_range.horizon and (oldest := self._time_of_number(low)) and oldest > time:
             raise state_expired(time)
         return self._commit_range.snapshot_at(low)
+
+    async def is_same_state(self, tenant: str, snapshot: Snapshot, other: Snapshot) -> bool:
+        """See TimeReader."""
+        low, high = sorted((snapshot.xmax, other.xmax))
+        is_changed = high > self._commit_range.head + 1 or self._reader.rows(_COMMIT_BETWEEN, (tenant, low, high))
+        return not is_changed and low > self._commit_range.horizon
 
     async def oldest_time(self, tenant: str) -> datetime | None:
         """See TimeReader."""

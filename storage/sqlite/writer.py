@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -27,9 +28,11 @@ class SqliteWriter:
         gate: The connection's lock.
         place: The path of the file, or a name for a store in memory.
         ensure_in_place: Raises if the file has been removed or replaced.
+        clock: Returns Unix seconds.
 
     Attributes:
         is_in_long_work: Whether the thread is busy with the whole file, a rename, an undo or a cascade.
+        busy_since: When the open transaction began, until it is published; None if there is none.
     """
 
     def __init__(
@@ -40,8 +43,11 @@ class SqliteWriter:
         place: str,
         max_waiting: int,
         ensure_in_place: Callable[[], None],
+        clock: Callable[[], float] = time.time,
     ) -> None:
         self.is_in_long_work = False
+        self.busy_since: float | None = None
+        self._clock = clock
         self._connection = connection
         self._gate = gate
         self._place = place
@@ -124,7 +130,7 @@ class SqliteWriter:
         await asyncio.shield(asyncio.wrap_future(self._stopped))
 
     def _transact[T](self, work: Callable[[sqlite3.Connection], T], publish: Callable[[T], object] | None) -> T:
-        with self._gate:
+        with self._gate, self._busy():
             try:
                 self._connection.execute("BEGIN IMMEDIATE")
                 result = work(self._connection)
@@ -138,6 +144,14 @@ class SqliteWriter:
             if publish is not None:
                 publish(result)
         return result
+
+    @contextmanager
+    def _busy(self) -> Iterator[None]:
+        self.busy_since = self._clock()
+        try:
+            yield
+        finally:
+            self.busy_since = None
 
     def _rewrite_file(self) -> None:
         try:

@@ -32,6 +32,16 @@ async def test_the_state_at_a_time_is_what_was_written_until_then(store: Storage
         assert is_same_state(await store.times.snapshot_at(time), await head_of(store))
 
 
+async def test_only_a_tenants_own_writes_change_its_state(store: Storage) -> None:
+    first, same, changed, last = [await write_to(store, tenant, []) for tenant in ("t1", "other", "t1", "other")]
+    assert await store.times.is_same_state("t1", first, same)
+    assert await store.times.is_same_state("t1", last, changed)
+    assert not await store.times.is_same_state("t1", same, changed)
+    assert not await store.times.is_same_state("t1", last, first)
+    await store.collect_garbage(0)
+    assert not await store.times.is_same_state("t1", first, last)
+
+
 async def test_a_snapshot_has_the_time_of_its_newest_commit(store: Storage) -> None:
     assert await store.times.time_of(await head_of(store)) is None
     before = now()

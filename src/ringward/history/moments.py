@@ -4,6 +4,9 @@ A moment is given as a time, or as a snap token, which stands for the time of th
 state is the snapshot of that time, the schema version that was the latest then, and the starts and ends of
 relationships that were due then, even if no node had applied them yet.
 
+A write is dated before it commits. So a question about a recent time first waits for the tenant's running writes, or
+the same time would have another state a moment later.
+
 A state that is gone is refused. No other state is ever used in its place.
 
 After an erasure, earlier states lack the erased rows. A question is still answered there if ``lost_past.py`` finds that
@@ -13,6 +16,7 @@ one commits meanwhile. Only the store answers at such a snapshot: no index and n
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -36,6 +40,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.storage.base import Storage, StoredVersion, newest_entry
 
 _CLOCK_SKEW = timedelta(seconds=5)  # how far a caller's clock may be ahead
+_TIMER_SLACK_S = 0.002  # a timer may be rounded down to milliseconds
 _ANY_VERSION = "any"  # a placeholder, for validating a token before its schema version is known
 _LONG_AGO = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -140,6 +145,15 @@ class Moments:
                 f"{error}{await self._earliest_text(question, asked)}", error.code, token_fault=error.token_fault
             ) from error
 
+    async def is_same_state(self, tenant: str, snapshot: Snapshot, other: Snapshot) -> bool:
+        """Return whether two snapshots show the same state of a tenant.
+
+        Two snapshots of one time may differ in the transactions of other tenants and databases.
+        """
+        if snapshot.time != other.time:
+            return False
+        return snapshot[:3] == other[:3] or await self._store.times.is_same_state(tenant, snapshot, other)
+
     async def _loss_at(self, question: _PastQuestion, at: ResolvedRequest, erased: Sequence[ErasedRows]) -> Loss | None:
         """Return why a question cannot be answered across some erasures; None if it can."""
         tenant, scope, _ = question
@@ -152,6 +166,8 @@ class Moments:
 
     async def _moment_of(self, question: _PastQuestion, as_of: datetime | str) -> tuple[Moment, _PastData]:
         tenant, _, schema_version = question
+        if isinstance(as_of, datetime):
+            as_of = await self._wait_until_final(tenant, as_of)
         versions = await self._store.schemas.stored_times(tenant)
         if not versions:
             message = f"tenant {tenant!r} has no schema; if it was deleted, its past is gone too"
@@ -160,7 +176,7 @@ class Moments:
             (snapshot, erased), time = await self._state_of_token(tenant, as_of, versions[0])
             version = await self._version_at(question, versions, time)
         else:
-            time = await self._not_in_future(as_of)
+            time = as_of
             version = await self._version_at(question, versions, time)
             snapshot, erased = await self._state_at(tenant, time)
         if head := self._resolver.tenants.head(tenant):
@@ -177,12 +193,16 @@ class Moments:
         moment = Moment(time, token, schema_version or version, "" if is_latest else versions[-1].version, bool(erased))
         return moment, _PastData(snapshot, erased)
 
-    async def _not_in_future(self, time: datetime) -> datetime:
-        """Return a time, or the present if the caller's clock is a little ahead."""
+    async def _wait_until_final(self, tenant: str, time: datetime) -> datetime:
+        """Return a time once its state can no longer change; the present if the store's clock fails to reach it."""
         now = await self._store.times.now()
         if time > now + _CLOCK_SKEW:
             raise InvalidRequest(f"the time {time.isoformat()} lies in the future")
-        return min(time, now)
+        if time > now:  # the caller's clock is a little ahead
+            await asyncio.sleep((time - now).total_seconds() + _TIMER_SLACK_S)
+            time = min(time, await self._store.times.now())
+        await self._store.times.wait_for_writes(tenant, time)
+        return time
 
     async def _state_at(self, tenant: str, time: datetime) -> _PastData:
         snapshot = await self._store.times.snapshot_at(time)

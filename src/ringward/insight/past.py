@@ -80,12 +80,12 @@ class PastService:
             "check": _QuestionKind(f"{permission}/Check", self._check),
             "subject_permission": _QuestionKind(f"{permission}/SubjectPermission", self._permissions),
             "lookup_entity": _QuestionKind(
-                f"{permission}/LookupEntity", partial(_lookup, present.permission.lookup_entity)
+                f"{permission}/LookupEntity", partial(self._lookup, present.permission.lookup_entity)
             ),
             "lookup_subject": _QuestionKind(
-                f"{permission}/LookupSubject", partial(_lookup, present.permission.lookup_subject)
+                f"{permission}/LookupSubject", partial(self._lookup, present.permission.lookup_subject)
             ),
-            "subjects": _QuestionKind("/ringward.v1.Lookup/Subjects", partial(_lookup, present.lookup.subjects)),
+            "subjects": _QuestionKind("/ringward.v1.Lookup/Subjects", partial(self._lookup, present.lookup.subjects)),
             "read_relationships": _QuestionKind("/ringward.v1.Relationships/Read", self._relationships),
             "count_relationships": _QuestionKind(
                 "/ringward.v1.Relationships/Count",
@@ -146,7 +146,7 @@ class PastService:
     async def _relationships(
         self, request: ReadRelationshipsRequest, _moment: Moment, at: ResolvedRequest
     ) -> ReadRelationshipsResponse:
-        _ensure_same_state(snap_token_of(request), at)
+        await self._ensure_same_state(request.tenant_id, snap_token_of(request), at)
         return await self._present.relationships.read_as_of(request, at.snapshot)
 
     async def _attributes(
@@ -158,7 +158,7 @@ class PastService:
             snap_token, _, page.continuous_token = lower_bound_of(request.continuous_token).partition(" ")
             if not (snap_token and page.continuous_token):
                 raise bad_token(request.continuous_token)
-            _ensure_same_state(snap_token, at)
+            await self._ensure_same_state(request.tenant_id, snap_token, at)
         response = await self._present.data.attributes_at(page, at.snapshot)
         if response.continuous_token:
             response.continuous_token = token_of(f"{moment.snap_token} {response.continuous_token}")
@@ -166,6 +166,26 @@ class PastService:
 
     async def _explain(self, request: ExplainRequest, moment: Moment, at: ResolvedRequest) -> ExplainResponse:
         return explanation_to_proto(await self._present.explainer.explain_at(explain_request_of(request), moment, at))
+
+    async def _lookup(
+        self, handler: ReadHandler[Any, Any], request: Any, _moment: Moment, at: ResolvedRequest
+    ) -> Message:
+        page = handler.form(request)
+        await self._ensure_same_state(request.tenant_id, page.of.snap_token, at)
+        response: Message = await handler.work(page, at)
+        return response
+
+    async def _ensure_same_state(self, tenant: str, token_of_list: str, at: ResolvedRequest) -> None:
+        """Raise InvalidRequest if the earlier pages of a list were read at another state.
+
+        Args:
+            token_of_list: The snap token in the request's continuous token; empty for the first page.
+        """
+        if not token_of_list:
+            return
+        if not await self._moments.is_same_state(tenant, decode_snap_token(token_of_list), at.snapshot):
+            message = "the continuous token is of another moment; begin the list anew"
+            raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
 
 
 def _scope_of(field: str, question: Any) -> PastScope:
@@ -192,28 +212,6 @@ def _scope_of(field: str, question: Any) -> PastScope:
     listed = wanted.type if field == "lookup_subject" else ""
     subject = SubjectRef(wanted.type, "", wanted.relation)
     return of_entity([question.permission], subject=subject, listed_subjects=listed)
-
-
-async def _lookup(handler: ReadHandler[Any, Any], request: Any, _moment: Moment, at: ResolvedRequest) -> Message:
-    page = handler.form(request)
-    _ensure_same_state(page.of.snap_token, at)
-    response: Message = await handler.work(page, at)
-    return response
-
-
-def _ensure_same_state(token_of_list: str, at: ResolvedRequest) -> None:
-    """Raise InvalidRequest if the earlier pages of a list were read at another state.
-
-    Args:
-        token_of_list: The snap token in the request's continuous token; empty for the first page.
-    """
-    if not token_of_list:
-        return
-    # The ids in progress are not compared: they include those of other databases, which end between two pages.
-    begun_at = decode_snap_token(token_of_list)
-    if (begun_at.xmax, begun_at.time) != (at.snapshot.xmax, at.snapshot.time):
-        message = "the continuous token is of another moment; begin the list anew"
-        raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
 
 
 def _as_of(request: pb.PastRequest) -> datetime | str:

@@ -7,21 +7,31 @@ garbage collection (``write/collection.py``) stand in for the times of transacti
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import cast
 
 from ringward.model.attributes import Attribute
+from ringward.model.current_call import waiting_for
 from ringward.model.erasure import TenantHorizon
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import RelationTuple
+from ringward.model.waiting import poll_while
 from ringward.storage.base import StoredSince, state_expired
 from ringward.storage.postgres.epochs import CONCURRENT, with_origins
 from ringward.storage.postgres.horizon import HORIZON
 from ringward.storage.postgres.pool.pools import Pool
 from ringward.storage.postgres.read.reading import SnapshotReads
 from ringward.storage.postgres.read.snapshot_query import is_searchable
-from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, visible, visible_version
+from ringward.storage.postgres.snapshots import (
+    LIVE,
+    is_possible,
+    raised,
+    snapshot_of,
+    visible,
+    visible_version,
+    wire_of,
+)
 from ringward.storage.schedule import DUE_AT
 from ringward.storage.tables import TUPLES
 
@@ -65,6 +75,28 @@ SELECT (SELECT snapshot FROM ringward.moments WHERE seen_at <= $1 ORDER BY numbe
     ) AS hidden
 FROM {HORIZON}
 """  # noqa: S608 - constants
+
+# Parameters: $1 the keys of locks, $2 the time. A write takes one of these locks before it is dated, and releases it
+# after its commit is visible. The start of another role's transaction is hidden, and counts as early enough.
+_WRITING = """
+SELECT DISTINCT virtualtransaction FROM pg_locks LEFT JOIN pg_stat_activity USING (pid)
+WHERE locktype = 'advisory' AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+    AND objsubid = 1 AND (classid::bigint << 32 | objid::bigint) = ANY ($1::bigint[])
+    AND coalesce(xact_start <= $2, true)
+"""
+
+_ID_OFFSET = f"SELECT id_offset FROM {HORIZON}"  # noqa: S608 - a constant
+
+# Parameters: $1 tenant, $2 and $3 the snapshots.
+_SEEN_BY_ONE = f"""
+SELECT horizon.snapshot, (
+    SELECT id FROM ringward.transactions
+    WHERE tenant = $1 AND id >= least(pg_snapshot_xmin($2), pg_snapshot_xmin($3))
+        AND id < greatest(pg_snapshot_xmax($2), pg_snapshot_xmax($3))
+        AND pg_visible_in_snapshot(id, $2) <> pg_visible_in_snapshot(id, $3)
+    ORDER BY id LIMIT 1
+) FROM {HORIZON}
+"""  # noqa: S608 - a constant
 
 _NOTHING = Snapshot(1, 1)
 """What the horizon is before the first collection."""
@@ -144,9 +176,14 @@ _SINCE_OF_ATTRIBUTES = _since("attributes", ("entity_type", "entity_id", "name")
 
 
 class PostgresTimeReader:
-    """Reads the times of transactions."""
+    """Reads the times of transactions.
 
-    def __init__(self, writer: Pool, reads: SnapshotReads) -> None:
+    Args:
+        lock_keys: Returns the advisory locks of a tenant of which each of its writes takes one.
+    """
+
+    def __init__(self, writer: Pool, reads: SnapshotReads, lock_keys: Callable[[str], Sequence[int]]) -> None:
+        self._lock_keys = lock_keys
         self._writer = writer
         self._reads = reads
 
@@ -154,6 +191,21 @@ class PostgresTimeReader:
         """See TimeReader; raises as ``Pool.fetch``."""
         ((time,),) = await self._writer.fetch("SELECT clock_timestamp()")
         return cast("datetime", time)
+
+    async def wait_for_writes(self, tenant: str, time: datetime) -> None:
+        """See TimeReader; raises as ``Pool.fetch``."""
+        keys = self._lock_keys(tenant)
+        awaited: set[str] | None = None
+
+        async def is_running() -> bool:
+            nonlocal awaited
+            running = {name for (name,) in await self._writer.fetch(_WRITING, keys, time)}
+            # Only those of the first round count, or a stream of another role's writes would never end the wait.
+            awaited = running if awaited is None else awaited & running
+            return bool(awaited)
+
+        with waiting_for("store"):
+            await poll_while(is_running)
 
     async def snapshot_at(self, time: datetime) -> Snapshot:
         """See TimeReader; also raises as ``Pool.fetch``."""
@@ -170,6 +222,15 @@ class PostgresTimeReader:
         if row["reset"] and horizon.sees(row["reset"]) and not base.sees(row["reset"]):
             raise state_expired(time)
         return (await with_origins(self._writer.fetch, [raised(found, row["id_offset"])], row["id_offset"]))[0]
+
+    async def is_same_state(self, tenant: str, snapshot: Snapshot, other: Snapshot) -> bool:
+        """See TimeReader; raises as ``Pool.fetch``."""
+        ((id_offset,),) = await self._writer.fetch(_ID_OFFSET)
+        stored = [raised(each, -id_offset) for each in (snapshot, other)]
+        if not all(map(is_possible, stored)):
+            return False
+        ((horizon, xid),) = await self._writer.fetch(_SEEN_BY_ONE, tenant, *map(wire_of, stored))
+        return xid is None and all(each.covers(snapshot_of(horizon)) for each in stored)
 
     async def oldest_time(self, tenant: str) -> datetime | None:
         """See TimeReader; raises as ``Pool.fetch``."""

@@ -240,6 +240,8 @@ async def history_of_a_request_without_a_time(db):
 @growing("its binary search reads up to a thousand transactions in each step")
 async def snapshot_of_a_time(db):
     assert (await db.store.times.snapshot_at(db.recent.time)).xmax == db.recent.snapshot.xmax
+    await db.store.times.wait_for_writes(TENANT, db.recent.time)
+    assert await db.store.times.is_same_state(TENANT, db.at, db.at)
 
 
 @growing(_PASSES_OVER_VERSIONS)
