@@ -68,7 +68,8 @@ def test_no_two_classes_share_a_name(modules):
     for path, tree in modules.items():
         for name in (node.name for node in tree.body if isinstance(node, ast.ClassDef)):
             mirrors_the_server = path.is_relative_to(CLIENT) and name in ringward_client.__all__
-            if not mirrors_the_server:
+            is_named_by_django = path.is_relative_to(CLIENT / "migrations")
+            if not (mirrors_the_server or is_named_by_django):
                 places[name.lstrip("_")].append(path)
     assert {name: paths for name, paths in places.items() if len(paths) > 1} == {}
 

@@ -26,6 +26,7 @@ def add_tables(metadata: sa.MetaData) -> None:
         sa.Column("due_at", sa.Double, nullable=False),
         sa.Column("error", sa.Text, nullable=False),
         sa.Index("ringward_outbox_entity", "entity"),
+        sa.Index("ringward_outbox_stage", "due_at", "changed_at"),
         schema=sa.BLANK_SCHEMA,
         sqlite_autoincrement=True,
     )

@@ -19,7 +19,10 @@ class OutboxMark(models.Model):  # type: ignore[misc]  # Django has no types
     class Meta:
         db_table = "ringward_outbox"
         default_permissions = ()
-        indexes = (models.Index(fields=["entity"], name="ringward_outbox_entity"),)
+        indexes = (
+            models.Index(fields=["entity"], name="ringward_outbox_entity"),
+            models.Index(fields=["due_at", "changed_at"], name="ringward_outbox_stage"),
+        )
 
 
 class OutboxLease(models.Model):  # type: ignore[misc]
