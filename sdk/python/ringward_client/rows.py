@@ -12,6 +12,7 @@ from importlib import import_module
 from itertools import groupby
 from math import inf, isinf
 from typing import Any, Literal, NamedTuple
+from uuid import uuid4
 
 import grpc
 
@@ -312,6 +313,7 @@ class StoredRows:
         not_after: Callable[[], float],
         on_write: Callable[[str], object] = lambda _: None,
         keeps: Literal["rows", "entities", "all"] = "rows",
+        is_trial: bool = False,
     ) -> Iterator[tuple[Difference, str]]:
         """Write the wanted rows, and yield those that the node refuses, each with the reason.
 
@@ -321,6 +323,7 @@ class StoredRows:
             not_after: Called before each request. Returns the Unix time after which the node must not apply it.
             on_write: Called with the snap token of each applied request.
             keeps: What changes in one transaction or not at all. If it cannot, all its rows are yielded.
+            is_trial: Write nothing, and only find the rows that the node would refuse.
         """
         pending = [*_parts(found, _CHANGES_PER_CALL, keeps)][::-1]
         while pending:
@@ -329,7 +332,10 @@ class StoredRows:
                 yield from ((each, "too many changes for one transaction") for each in part)
                 continue
             try:
-                on_write(self._send(part, reason, not_after))
+                if is_trial:
+                    self._try(part)
+                else:
+                    on_write(self._send(part, reason, not_after))
             except (CallFailed, TypeError, ValueError) as error:
                 if not _is_refusal(error):
                     raise
@@ -340,18 +346,25 @@ class StoredRows:
                 else:
                     yield from [(each, str(error)) for each in part]
 
-    def _send(self, part: Sequence[Difference], reason: str, not_after: Callable[[], float]) -> str:
-        deletes = _filters([each for each in part if each.wanted is None])
+    def _apply(self, part: Sequence[Difference], **more: object) -> Any:
         relationships, attributes = encoding.fact_fields(
             _fact(each, each.wanted, self._writes_wildcards) for each in part if each.wanted is not None
         )
-        call = self._call(
-            "/ringward.v1.Changes/Apply",
-            "ringward.v1.Apply",
-            deletes=deletes,
-            relationships=relationships,
-            attributes=attributes,
-        )._replace(reason=reason)
+        fields = {"relationships": relationships, "attributes": attributes, **more}
+        return self._call("/ringward.v1.Changes/Apply", "ringward.v1.Apply", **fields)
+
+    def _try(self, part: Sequence[Difference]) -> None:
+        """Send a write with a precondition that cannot hold, which the node tests only after it has validated it."""
+        missing = {"tuple_filter": {"entity": {"type": part[0].entity_type, "ids": [uuid4().hex]}}}
+        try:
+            self._run(retried(self._apply(part, preconditions=[{"must_exist": missing}]), read_policy))
+        except CallFailed as error:
+            if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
+                raise
+
+    def _send(self, part: Sequence[Difference], reason: str, not_after: Callable[[], float]) -> str:
+        deletes = _filters([each for each in part if each.wanted is None])
+        call = self._apply(part, deletes=deletes)._replace(reason=reason)
         call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after() * 1e9), 10**9)
         try:
             response = self._run(retried(call, write_policy))

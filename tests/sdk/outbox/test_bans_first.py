@@ -119,3 +119,29 @@ def test_the_command_names_the_option_for_a_refused_ban(with_refused_ban):
     assert repair() == 2
     assert "--allow-rejected-bans" in errors[-1]
     assert repair("--allow-rejected-bans") == 1
+
+
+def test_the_worker_writes_mixed_rows_of_different_types_in_one_request(application_uri, ringward_client, monkeypatch):
+    ringward_client.write_schema(
+        SCHEMA.replace("or public or parent.view", "or public or parent.view  permission hide = owner not parent.view")
+    )
+    engine = engine_for(application_uri)
+    outbox = Outbox(ringward_client, engine, Base)
+    Base.metadata.create_all(engine)
+    requests = []
+    send = StoredRows._send
+    try:
+        with engine.begin() as connection:
+            connection.execute(sa.text("INSERT INTO users VALUES ('zoe'), ('old')"))
+            connection.execute(sa.text("INSERT INTO folders VALUES (1, 'old'), (2, 'old')"))
+            connection.execute(sa.text("INSERT INTO documents (id, title, folder_id) VALUES (1, '', 1)"))
+        outbox.deliver()
+        with engine.begin() as connection:
+            connection.execute(sa.text("UPDATE documents SET folder_id = 2"))
+            connection.execute(sa.text("UPDATE folders SET owner = 'zoe' WHERE id = 1"))
+        monkeypatch.setattr(StoredRows, "_send", lambda *given: requests.append(given[1]) or send(*given))
+        outbox.deliver()
+    finally:
+        outbox.close()
+        engine.dispose()
+    assert [{each.entity for each in request} for request in requests] == [{"document:1", "folder:1"}]

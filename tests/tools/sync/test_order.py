@@ -1,5 +1,7 @@
 """However a backlog is split into deliveries and requests, no check is allowed that the tables never allowed."""
 
+from functools import partial
+
 import psycopg
 import pytest
 
@@ -93,9 +95,9 @@ def allowed_by_ringward(app):
     return {each for each, is_allowed in zip(CHECKS, answers, strict=True) if is_allowed}
 
 
-def share_change(random):
+def share_change(random, teams={"viewer": (1, 2), "barred": (1, 2)}):  # noqa: B006 - not changed
     table, role = f"{random.choice(['folder', 'document'])}_shares", random.choice(["viewer", "viewer", "barred"])
-    subject = random.choice([f"'{random.choice(USERS)}', NULL", f"NULL, {random.randint(1, 2)}"])
+    subject = random.choice([f"'{random.choice(USERS)}', NULL", f"NULL, {random.choice(teams[role])}"])
     key = random.randint(1, 3)
     return random.choice(
         [f"INSERT INTO {table} VALUES ({key}, '{role}', {subject})", f"DELETE FROM {table} WHERE id = {key}"]
@@ -114,7 +116,7 @@ def link_change(random):
     )
 
 
-def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed):
+def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed, per_call=(1, 1000)):
     """Commit each backlog's transactions, and deliver them in random pieces. Return what was allowed wrongly."""
     send, possible, wrong = StoredRows._send, set(), []
 
@@ -127,7 +129,7 @@ def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed):
     monkeypatch.setattr(StoredRows, "_send", checking)
     with app.target() as target:
         for backlog in backlogs:
-            monkeypatch.setattr(rows, "_CHANGES_PER_CALL", random.choice([1, 1000]))
+            monkeypatch.setattr(rows, "_CHANGES_PER_CALL", random.choice(per_call))
             possible = allowed_by_tables(app, is_mixed=is_mixed)
             for statements in backlog:
                 app.commit(*statements)
@@ -163,6 +165,86 @@ def test_so_does_a_transaction_that_also_changes_a_mixed_row(empty, monkeypatch,
     assert wrong_allows(empty, monkeypatch, random, backlogs, is_mixed=True) == []
 
 
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
+def test_so_does_a_backlog_of_mixed_rows_if_no_team_is_both_granted_and_barred(empty, monkeypatch, seed):
+    random = seeded(seed)
+    set_up(empty, is_mixed=True)
+    changes = [partial(share_change, teams={"viewer": [1], "barred": [2]}), link_change, link_change]
+    backlogs = (
+        [[random.choice(changes)(random) for _ in range(3)] for _ in range(random.randint(1, 4))]
+        for _ in range(100 if seed else 15)
+    )
+    assert wrong_allows(empty, monkeypatch, random, backlogs, is_mixed=True, per_call=[1000]) == []
+
+
+EVE_IN_TEAM = "INSERT INTO members VALUES (1, 'eve')"
+TEAM_VIEWS_FOLDER = "INSERT INTO folder_shares VALUES (2, 'viewer', NULL, 1)"
+EVE_VIEWS_FOLDER = "INSERT INTO folder_shares VALUES (2, 'viewer', 'eve', NULL)"
+TEAM_IS_BARRED = "INSERT INTO document_shares VALUES (1, 'barred', NULL, 1), (2, 'barred', NULL, 1)"
+MIXED_BACKLOGS = {
+    "a document leaves a folder, whose team someone then joins": (
+        [TEAM_VIEWS_FOLDER],
+        [["UPDATE documents SET parent = 3 WHERE id = 1"], [EVE_IN_TEAM]],
+    ),
+    "a document moves into a folder that itself moves": (
+        ["INSERT INTO folder_shares VALUES (1, 'viewer', 'eve', NULL)"],
+        [["UPDATE folders SET parent = NULL WHERE id = 2", "UPDATE documents SET parent = 2 WHERE id = 3"]],
+    ),
+    "someone joins a team that has just lost a folder": (
+        [TEAM_VIEWS_FOLDER],
+        [["DELETE FROM folder_shares"], [EVE_IN_TEAM]],
+    ),
+    "someone leaves a barred team, just after losing the folder": (
+        [EVE_IN_TEAM, TEAM_IS_BARRED, EVE_VIEWS_FOLDER],
+        [["DELETE FROM folder_shares"], ["DELETE FROM members"]],
+    ),
+}
+
+
+@pytest.mark.parametrize("is_last", [False, True])
+@pytest.mark.parametrize("case", MIXED_BACKLOGS)
+def test_mixed_rows_on_one_path_allow_only_what_a_commit_allowed(empty, monkeypatch, case, is_last):
+    before, backlog = MIXED_BACKLOGS[case]
+    set_up(empty, is_mixed=True)
+    empty.change(*before)
+    assert wrong_allows(empty, monkeypatch, OneByOne(is_last), [backlog], is_mixed=True, per_call=[1000]) == []
+
+
+def test_also_beside_a_mixed_row_that_is_refused(empty, monkeypatch):
+    set_up(empty, is_mixed=True)
+    empty.change(TEAM_VIEWS_FOLDER)
+    backlog = [["UPDATE documents SET parent = 3 WHERE id = 1", EVE_IN_TEAM, "INSERT INTO members VALUES (2, 'a b')"]]
+    assert wrong_allows(empty, monkeypatch, OneByOne(False), [backlog], is_mixed=True, per_call=[1000]) == []
+
+
+def test_also_if_the_other_rows_need_several_requests(empty, monkeypatch):
+    set_up(empty, is_mixed=True)
+    empty.change(TEAM_VIEWS_FOLDER)
+    shares = "INSERT INTO document_shares SELECT 1, 'viewer', 'u' || n FROM generate_series(1, 5) AS n"
+    backlog = [["UPDATE documents SET parent = 3 WHERE id = 1", EVE_IN_TEAM, shares]]
+    assert wrong_allows(empty, monkeypatch, OneByOne(False), [backlog], is_mixed=True, per_call=[3]) == []
+
+
+def test_more_mixed_changes_than_a_batch_takes_arrive_too(empty):
+    set_up(app := empty, is_mixed=True)
+    app.change("INSERT INTO folders SELECT generate_series(4, 1200), 1; INSERT INTO members VALUES (1, 'ann')")
+    assert app.change("UPDATE folders SET parent = 3 WHERE id > 3", EVE_IN_TEAM) == "visible"
+    assert sum(each.endswith("#parent@folder:3") for each in app.stored()) == 1198
+
+
+class OneByOne:
+    """In place of chance: delivers one due entity at a time, the first or the last by name."""
+
+    def __init__(self, is_last):
+        self.is_last = is_last
+
+    def choice(self, options):
+        return options[0]
+
+    def sample(self, names, _):
+        return [names[-self.is_last]]
+
+
 def deliver_only(app, *names):
     with app.target() as target:
         target.deliver(names)
@@ -179,8 +261,9 @@ def test_a_new_member_does_not_get_what_the_same_transaction_takes_from_the_team
     assert ("team:1#member@user:eve" in app.stored(), app.wait(receipt)) == (True, "visible")
 
 
-def test_a_new_member_does_not_get_what_an_earlier_transaction_takes_from_the_team(empty):
-    set_up(app := empty, is_mixed=False)
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_a_new_member_does_not_get_what_an_earlier_transaction_takes_from_the_team(empty, is_mixed):
+    set_up(app := empty, is_mixed=is_mixed)
     app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
     app.commit("DELETE FROM document_shares")
     app.commit("INSERT INTO members VALUES (1, 'eve')")
@@ -194,6 +277,16 @@ def test_leaving_a_team_waits_for_no_backlog(empty, is_mixed):
     app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1); INSERT INTO members VALUES (1, 'eve')")
     app.commit("INSERT INTO document_shares VALUES (2, 'viewer', 'ann', NULL); INSERT INTO members VALUES (1, 'ann')")
     app.commit("DELETE FROM members WHERE person = 'eve'")
+    deliver_only(app, "team:1")
+    assert not app.allows("eve")
+
+
+@pytest.mark.parametrize("barred", ["document_shares VALUES (1", "folder_shares VALUES (1"])
+def test_nor_does_joining_a_team_that_is_barred(empty, barred):
+    set_up(app := empty, is_mixed=True)
+    app.change(EVE_VIEWS_FOLDER, f"INSERT INTO {barred}, 'barred', NULL, 1)")
+    app.commit("UPDATE documents SET parent = 1 WHERE id = 3")
+    app.commit(EVE_IN_TEAM)
     deliver_only(app, "team:1")
     assert not app.allows("eve")
 
@@ -213,6 +306,29 @@ def test_documents_wait_neither_for_each_other_nor_for_later_changes(empty):
     app.commit("INSERT INTO members VALUES (1, 'eve')")
     deliver_only(app, "document:1")
     assert app.allows("ann")
+
+
+@pytest.mark.parametrize("is_mixed", [False, True])
+def test_a_team_that_keeps_changing_gets_its_older_members(empty, is_mixed):
+    set_up(app := empty, is_mixed=is_mixed)
+    first = app.commit("INSERT INTO teams VALUES (3); INSERT INTO members VALUES (3, 'ann')")
+    second = app.commit("INSERT INTO members VALUES (3, 'bob')")
+    app.commit("INSERT INTO document_shares VALUES (1, 'barred', 'eve', NULL)")
+    last = app.commit("INSERT INTO members VALUES (3, 'eve')")
+    deliver_only(app, "team:3")
+    assert {each for each in app.stored() if "team" in each} == {"team:3#member@user:ann", "team:3#member@user:bob"}
+    assert (app.wait(second), app.wait(last)) == ("visible", "pending")
+    app.deliver()
+    assert ("team:3#member@user:eve" in app.stored(), app.wait(first)) == (True, "visible")
+
+
+def test_a_link_that_waits_is_not_mistaken_for_a_subject_with_the_same_id(empty):
+    set_up(app := empty, is_mixed=False)
+    app.commit("DELETE FROM documents WHERE id = 3")
+    app.commit("UPDATE folders SET parent = 1 WHERE id = 3", "INSERT INTO folder_shares VALUES (3, 'viewer', NULL, 1)")
+    deliver_only(app, "folder:3")
+    app.deliver()
+    assert {"folder:3#parent@folder:1", "folder:3#viewer@team:1#member"} <= app.stored()
 
 
 def test_a_change_that_waits_is_not_due(empty):

@@ -24,7 +24,7 @@ from .journal import JournalEntry
 from .leases import Heartbeat, leased
 from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
 from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
-from .order import DeliveryStage, Order, marks_of_waiting
+from .order import DeliveryStage, Order
 from .selections import Selection, read_wanted, whole_entities, within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
 from .triggers.installation import audit
@@ -293,7 +293,8 @@ class Delivery:
         # This delivery finds out by itself what its own entities lack.
         lacking = {*self.lacking}.difference(leased).union(read.unreadable)
         emptied = read.gone.difference(map(entity_of, read.wanted.rows)) if read.gone else ()
-        return GuardedWrite(links, read.order, denials, read.stored, read.whole, faults, lacking, emptied).run(repair)
+        write = GuardedWrite(links, read.order, denials, self.stored, read.stored, read.whole, faults, lacking, emptied)
+        return write.run(repair)
 
     def _remaining_marks(
         self, read: _Findings, left: Unwritten, faults: Collection[Row], refused: Mapping[str, str]
@@ -301,9 +302,10 @@ class Delivery:
         # A deletion stays pending only if it is incomplete. Otherwise it has just been sent.
         incomplete = {*read.unreadable, *map(entity_of, left.holds.kept), *left.waiting}
         kept = [each if each.entity in incomplete else each._replace(is_deleted=False) for each in read.marks.values()]
+        waiting = read.order.times.marks_for(((owner_of(each, left.waiting), each) for each in left.postponed), kept)
         return [
             *self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *faults]),
-            *marks_of_waiting(left.waiting, kept),
+            *dict.fromkeys(each._replace(due_at=-float(left.waiting[each.entity]), error="") for each in waiting),
             *(Mark(entity, None, due_at=due_at) for entity, due_at in read.wanted.due.items()),
         ]
 

@@ -9,6 +9,8 @@ from typing import Any
 from ..declarations import Declaration, Source, field_values
 from ..rows import Difference, Row, StoredRows
 
+_EXCLUSION = 3  # of base.v1.Rewrite.Operation
+
 
 class Denials:
     """The schema's answers, read when they are first needed, since most deliveries need none.
@@ -43,7 +45,29 @@ class Denials:
         """The types of subjects: those that a relation admits, and those of arrows such as ``@user.is_active``."""
         relations = (relation for each in self._definitions for relation in each.relations.values())
         admitted = {each.type for relation in relations for each in relation.relation_references}
-        return admitted | {each.partition(".@")[2] for each in self._followed if ".@" in each}
+        return admitted | self._read_as_subjects
+
+    @cached_property
+    def deciding_types(self) -> set[str]:
+        """The types whose rows can allow access although no relationship leads to them."""
+        return {each.name for each in self._newest if each.permissions} | self._read_as_subjects
+
+    @cached_property
+    def excluding_types(self) -> set[str]:
+        """Those of them whose rows can also deny it."""
+        operations = {
+            each.name: field_values([*each.permissions.values()], "rewrite_operation") for each in self._newest
+        }
+        return {name for name in operations if _EXCLUSION in operations[name]} | self._read_as_subjects
+
+    def relations_to(self, kind: str) -> list[str]:
+        """Return the relations that admit subjects of a type."""
+        return [
+            f"{each.name}.{name}"
+            for each in self._newest
+            for name, relation in each.relations.items()
+            if any(admitted.type == kind for admitted in relation.relation_references)
+        ]
 
     def is_linked(self, entity: str) -> bool:
         """Return whether the checks of other entities may read the rows of an entity."""
@@ -77,6 +101,10 @@ class Denials:
     @cached_property
     def _denying(self) -> tuple[Collection[str], Collection[str]]:
         return self._stored.bans()
+
+    @property
+    def _read_as_subjects(self) -> set[str]:
+        return {each.partition(".@")[2] for each in self._followed if ".@" in each}
 
     @cached_property
     def _followed(self) -> set[str]:

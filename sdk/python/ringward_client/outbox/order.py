@@ -1,37 +1,42 @@
-"""Orders the changes of different entities, so that no mix of old and new rows allows what the tables never did.
+"""Orders the changes of different entities, so that a mix of old and new rows allows only what the tables did.
 
 A check reads its own entity and the *linked* ones: those that are subjects, such as a folder or a group. One request
 changes any entities at once, but a backlog needs many. Changes are then written in stages, and a stage waits until each
 change that is no later has passed the stages before it. Entities that are not linked never wait for each other, since
-no check reads two of them.
+no check reads two of them. An entity that must wait keeps its marks, with the stage in ``due_at``.
 
-An entity that must wait keeps its marks, with the stage in ``due_at``. ``tables.is_next`` tells when they are due.
+Mixed rows have no safe order among themselves, so they also wait for each other, and are then written in one request.
+Two cases are not exact (docs/adr/0022): more of them than a batch takes, and an *urgent* one, which may be a ban or a
+revocation and so overtakes earlier transactions.
 """
 # ruff: noqa: S608 - constants
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import IntEnum
+from functools import cached_property
 from math import inf
 from typing import NamedTuple
 
+from .change_times import ChangeSpan, ChangeTimes
 from .denials import Denials
 from .tables import (
     BATCH_SIZE,
+    IS_NEXT,
     IS_OF_ENTITY,
+    OLDEST_OF_STAGE,
     Database,
     Mark,
     Transaction,
     batches,
-    oldest_of_stage,
     places,
     qualified,
+    unqualified,
 )
 
 _PAUSES_S = (0, 0.002, 0.005, 0.01, 0.015, 0.02)
-_LAST_TIME = 1e11  # later than any change, but not the horizon of none
 _HAS_START = "entity LIKE ? ESCAPE '!'"
 _FEW = BATCH_SIZE // 10
 
@@ -44,46 +49,73 @@ class DeliveryStage(IntEnum):
     REMOVE_MIXED = 2
     ALLOW = 3  # new grants, and lifted bans
 
+    @property
+    def is_mixed(self) -> bool:
+        """Whether it is a stage of mixed rows."""
+        return self.RESTRICT < self < self.ALLOW
 
-class _ChangeTimes(NamedTuple):
-    """The times of an entity's oldest and newest change, and of the newest change that it must follow."""
 
-    oldest: float = -inf
-    newest: float = -inf
-    follows: float = -inf
+class TurnClaim(NamedTuple):
+    """The place of a change in the order.
+
+    Attributes:
+        owner: The entity on whose behalf it is delivered.
+        is_urgent: Whether it waits only for the rest of its newest transaction.
+    """
+
+    owner: str
+    span: ChangeSpan
+    is_urgent: bool
 
 
 class Turns:
-    """Tells which stages the entities of a delivery may write.
+    """Tells which changes a delivery may write.
 
     Args:
         horizons: For the entities that are not linked, and for those that are: the time of the oldest change that
             keeps them from each stage.
     """
 
-    def __init__(
-        self, spans: Mapping[str, _ChangeTimes], horizons: Mapping[bool, list[float]], denials: Denials
-    ) -> None:
-        self._spans = spans
+    def __init__(self, horizons: Mapping[bool, list[float]], denials: Denials) -> None:
         self._horizons = {is_linked: [*times] for is_linked, times in horizons.items()}
         self._denials = denials
+        self._is_together = False
         self.waiting: dict[str, DeliveryStage] = {}
 
-    def admits(self, entity: str, stage: DeliveryStage, *, is_urgent: bool) -> bool:
-        """Return whether an entity may write a change, and otherwise make it wait. Ask in the order of the stages.
+    def keep_together(self, mixed: Collection[TurnClaim]) -> None:
+        """Make changes of mixed rows wait for all such changes that are no later. Call it before ``admits``."""
+        self._is_together = True
+        # Newest first, since a change that waits holds back those that are no earlier.
+        left = sorted(mixed, key=lambda each: -each.span.follows)
+        while True:
+            admitted = []
+            for claim in left:
+                if self._is_turn_of(claim, DeliveryStage.ADD_MIXED):
+                    admitted.append(claim)
+                else:
+                    self._hold_back(claim, DeliveryStage.ALLOW)
+            if admitted == left:
+                return
+            left = admitted
 
-        Args:
-            is_urgent: Whether the change waits only for the rest of the entity's newest transaction.
-        """
-        is_linked = self._denials.is_linked(entity)
-        span = self._spans.get(entity, _ChangeTimes())
-        horizon = self._horizons[is_linked][stage]
-        if horizon > span.follows or (is_urgent and horizon < span.newest):
+    def admits(self, claim: TurnClaim, stage: DeliveryStage) -> bool:
+        """Return whether a change may be written, and otherwise make its owner wait. Ask in the order of the stages."""
+        if self._is_turn_of(claim, stage):
             return True
-        self.waiting.setdefault(entity, stage)
-        for times in self._horizons.values() if is_linked else [self._horizons[True]]:
-            times[stage + 1 :] = [min(each, span.oldest) for each in times[stage + 1 :]]
+        self.waiting.setdefault(claim.owner, stage)
+        self._hold_back(claim, stage + 1)
         return False
+
+    def _is_turn_of(self, claim: TurnClaim, stage: DeliveryStage) -> bool:
+        times = self._horizons[self._denials.is_linked(claim.owner)]
+        # The horizon of the last stage is the oldest change that may still have a mixed row.
+        horizons = (times[stage], times[DeliveryStage.ALLOW] if stage.is_mixed and self._is_together else inf)
+        return all(each > claim.span.follows or (claim.is_urgent and each < claim.span.newest) for each in horizons)
+
+    def _hold_back(self, claim: TurnClaim, first: int) -> None:
+        """Keep what must follow a change from a stage, and from the later ones."""
+        for times in self._horizons.values() if self._denials.is_linked(claim.owner) else [self._horizons[True]]:
+            times[first:] = [min(each, claim.span.oldest) for each in times[first:]]
 
 
 class Order:
@@ -111,7 +143,9 @@ class Order:
         self._denials = denials
         self._is_loaded = is_loaded
         self._marks = marks
-        self._spans = _spans_of(transaction, marks.values())
+        follows_all = _follows_all(transaction, marks)
+        self.times = ChangeTimes(marks.values(), database.watches, denials.is_linked, follows_all=follows_all)
+        self._spans = self.times.by_entity
         self._names = sorted({qualified(each.entity, transaction.tenant) for each in marks.values()})
         self.is_alone = is_loaded and not self._has_others(transaction)
         self._horizons = {each: [inf] * len(DeliveryStage) for each in (False, True)}
@@ -144,13 +178,24 @@ class Order:
         """Return whether a change of one of the entities could have to wait for another delivery."""
         return not self.is_alone and any(
             self._horizons[self._denials.is_linked(each)][DeliveryStage.ALLOW]
-            <= self._spans.get(each, _ChangeTimes()).follows
+            <= self._spans.get(each, ChangeSpan()).follows
             for each in entities
         )
 
-    def turns(self) -> Turns:
-        """Begin to decide what is written."""
-        return Turns(self._spans, self._horizons, self._denials)
+    def turns(self, mixed: Collection[TurnClaim]) -> Turns:
+        """Begin to decide what is written, given the changes for ``Turns.keep_together``."""
+        turns = Turns(self._horizons, self._denials)
+        if mixed and not self.is_crowded:
+            turns.keep_together(mixed)
+        return turns
+
+    @cached_property
+    def is_crowded(self) -> bool:
+        """Whether more changes of mixed rows wait than one delivery takes."""
+        if self.is_alone:
+            return False
+        with self._database.transaction(is_snapshot=True) as transaction:
+            return len(_mixed_marks(self._database, transaction)) == BATCH_SIZE
 
     def _has_others(self, transaction: Transaction) -> bool:
         start = f"SELECT 1 FROM ringward_outbox WHERE {IS_OF_ENTITY} AND"
@@ -178,13 +223,30 @@ class Order:
     def _oldest_by_stage(self, transaction: Transaction, kinds: Collection[str]) -> list[float]:
         """Return the time of the oldest other mark of some types, for each stage but the last."""
         of_kinds, patterns = of_types(transaction, kinds)
-        oldest = (oldest_of_stage(each, "others") for each in range(DeliveryStage.ALLOW))
+        oldest = (OLDEST_OF_STAGE.format(source="others", stage=each) for each in range(DeliveryStage.ALLOW))
         ((*times,),) = transaction.execute(
             "WITH others AS NOT MATERIALIZED (SELECT * FROM ringward_outbox"
             f" WHERE {of_kinds} AND entity NOT IN ({places(self._names)})) SELECT {', '.join(oldest)}",
             [*patterns, *self._names],
         )
         return [inf if each is None else each for each in times]
+
+
+def with_mixed(database: Database, entities: Iterable[str]) -> list[str]:
+    """Return the entities whose mixed rows must now be written in one batch, followed by some others."""
+    with database.transaction(is_snapshot=True) as transaction:
+        marks = _mixed_marks(database, transaction)
+    is_due = len(marks) < BATCH_SIZE and any(is_next for _, is_next in marks)
+    mixed = [unqualified(name, transaction.tenant) for name, _ in marks] if is_due else []
+    return [*dict.fromkeys([*mixed, *entities])]
+
+
+def _mixed_marks(database: Database, transaction: Transaction) -> Sequence[tuple[str, bool]]:
+    """Return the names of up to a batch of marks that wait in a mixed stage, each with whether it is due."""
+    of_kinds, patterns = of_types(transaction, database.declarations)
+    is_mixed = f"due_at BETWEEN {-DeliveryStage.REMOVE_MIXED} AND {-DeliveryStage.ADD_MIXED}"
+    statement = f"SELECT entity, {IS_NEXT} FROM ringward_outbox WHERE {is_mixed} AND {of_kinds} LIMIT {BATCH_SIZE}"
+    return transaction.execute(statement, patterns)
 
 
 def _has_marks_of(transaction: Transaction, kinds: Collection[str]) -> bool:
@@ -202,29 +264,13 @@ def of_types(transaction: Transaction, kinds: Collection[str]) -> tuple[str, lis
     return f"({condition}) AND {IS_OF_ENTITY}", [re.sub("[!%_]", r"!\g<0>", each) + "%" for each in starts]
 
 
-def marks_of_waiting(waiting: Mapping[str, DeliveryStage], marks: Iterable[Mark]) -> Iterator[Mark]:
-    """Yield the marks that replace those of entities that wait."""
-    own = [each for each in marks if each.entity in waiting]
-    own += (Mark(entity, None) for entity in waiting.keys() - {each.entity for each in own})
-    yield from dict.fromkeys(each._replace(due_at=-float(waiting[each.entity]), error="") for each in own)
+def _follows_all(transaction: Transaction, marks: Mapping[int, Mark]) -> bool:
+    """Return whether new marks follow all others, and not only those that are no later.
 
-
-def _spans_of(transaction: Transaction, marks: Collection[Mark]) -> dict[str, _ChangeTimes]:
-    """Return the times of each entity.
-
-    A transaction that began later may have committed earlier. So in a backlog, a new mark follows all others, and the
-    mark that replaces it is queued behind them. Without a backlog, that would only delay it for the next arrivals.
+    A transaction that began later may have committed earlier. So in a backlog they do, and the marks that replace them
+    are queued behind the others. Without a backlog, that would only delay them for the next arrivals.
     But SQLite always needs it, since its marks have the time of their statement, and not of their transaction.
     """
-    fresh = {each.entity for each in marks if not each.due_at}
     backlog = f"SELECT 1 FROM ringward_outbox WHERE due_at = 0 LIMIT 1 OFFSET {_FEW}"
-    if fresh and not (transaction.is_sqlite or transaction.execute(backlog)):
-        fresh.clear()
-    spans: dict[str, _ChangeTimes] = {}
-    for mark in marks:
-        if mark.changed_at is not None:
-            at = mark.changed_at
-            oldest, newest, _ = spans.get(mark.entity, (at, at, at))
-            newest = max(newest, at)
-            spans[mark.entity] = _ChangeTimes(min(oldest, at), newest, _LAST_TIME if mark.entity in fresh else newest)
-    return spans
+    has_new = any(not each.due_at for each in marks.values())
+    return has_new and (transaction.is_sqlite or bool(transaction.execute(backlog)))

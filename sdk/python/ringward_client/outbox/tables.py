@@ -37,6 +37,24 @@ MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
 IS_OF_ENTITY = f"replace(entity, '/{ALL}:', '') = entity"
 """Leaves out the marks that ask for the comparison of a type."""
 
+OLDEST_OF_STAGE = (
+    "(SELECT changed_at FROM {source} WHERE due_at BETWEEN -{stage} AND -{stage}"  # noqa: S608 - constants
+    f" AND changed_at IS NOT NULL AND {IS_OF_ENTITY} ORDER BY due_at, changed_at LIMIT 1)"
+)
+"""A subquery for the time of the oldest change in a stage. Its form asks for an index on both columns."""
+
+_WAITS = (
+    *(
+        f"due_at < {-each} AND changed_at >= {OLDEST_OF_STAGE.format(source='ringward_outbox', stage=each)}"
+        for each in range(3)
+    ),
+    # Without ``+ 0``, PostgreSQL would walk the primary key past all marks that wait.
+    f"due_at < 0 AND id > (SELECT min(id + 0) FROM ringward_outbox WHERE due_at = 0 AND {IS_OF_ENTITY})",  # noqa: S608
+)
+
+IS_NEXT = f"NOT coalesce({' OR '.join(_WAITS)}, false)"
+"""A mark waits neither for a stage of an earlier change, nor behind a new mark. It ignores types and tenants."""
+
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
 """Takes SQLite's write lock, since a transaction that reads first fails if another one writes before it does."""
 
@@ -258,25 +276,6 @@ def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
         transaction.execute(f"DELETE FROM ringward_outbox WHERE id IN ({places(part)})", part)  # noqa: S608 - constants
 
 
-def oldest_of_stage(stage: int, source: str = "ringward_outbox") -> str:
-    """Return a subquery for the time of the oldest change in a stage. Its form asks for an index on both columns."""
-    return (
-        f"(SELECT changed_at FROM {source} WHERE due_at BETWEEN {-stage} AND {-stage}"  # noqa: S608 - constants
-        f" AND changed_at IS NOT NULL AND {IS_OF_ENTITY} ORDER BY due_at, changed_at LIMIT 1)"
-    )
-
-
-def is_next() -> str:
-    """Return the condition that a mark waits neither for a stage of an earlier change, nor behind a new mark.
-
-    To be cheap, it ignores types and tenants.
-    """
-    waits = [f"due_at < {-each} AND changed_at >= {oldest_of_stage(each)}" for each in range(3)]
-    # Without ``+ 0``, PostgreSQL would walk the primary key past all marks that wait.
-    waits.append(f"due_at < 0 AND id > (SELECT min(id + 0) FROM ringward_outbox WHERE due_at = 0 AND {IS_OF_ENTITY})")  # noqa: S608
-    return f"NOT coalesce({' OR '.join(waits)}, false)"
-
-
 def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> list[str]:
     """Return the entities of the oldest marks that are due and not being delivered."""
     # The marks of a type begin with ``type:``, or with ``type/`` if they are unresolved.
@@ -285,7 +284,7 @@ def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> 
     rows = transaction.execute(
         "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ?"  # noqa: S608 - constants
         f" AND coalesce((SELECT ends_at FROM ringward_leases WHERE entity = mark.entity), 0) <= ?{others}"
-        f" AND {is_next()} ORDER BY id LIMIT {BATCH_SIZE}",
+        f" AND {IS_NEXT} ORDER BY id LIMIT {BATCH_SIZE}",
         [time.time()] * 2 + [each for kind in except_types for each in (len(kind) + 1, f"{kind}:", f"{kind}/")],
     )
     return [*dict.fromkeys(entity for (entity,) in rows)]

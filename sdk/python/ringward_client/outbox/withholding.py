@@ -1,7 +1,7 @@
 """Writes the differences of a delivery in order, and withholds the new grants of an entity that may lack a ban.
 
 The changes normally share one transaction, or at least those of each entity do. Only if that fails, or order.py has
-one of them wait, does the schema matter, and the changes are made stage by stage.
+one of them wait, does the schema matter, and the changes are made stage by stage. The mixed rows still share one.
 
 An entity may lack a ban if Ringward refuses a row that can deny access, if the meaning of a row is unknown, or if it
 inherits the bans of such an entity. Its revocations and its other bans are still written. So are its mixed rows, since
@@ -21,10 +21,11 @@ from functools import cached_property
 from typing import NamedTuple
 
 from ..periods import RowPeriod
-from ..rows import Difference, Row
+from ..rows import Difference, Row, StoredRows
 from .denials import Denials, entity_of, member_of, subject_of
+from .groups import restricting_changes
 from .links import Links
-from .order import DeliveryStage, Order
+from .order import DeliveryStage, Order, TurnClaim
 
 Repair = Callable[..., Iterable[tuple[Difference, str]]]
 """``StoredRows.repair``, with its required keywords given."""
@@ -82,6 +83,7 @@ class GuardedWrite:
     links: Links
     order: Order
     denials: Denials
+    node: StoredRows
     stored: Collection[Row]
     whole: Collection[str]
     faults: Collection[Row]
@@ -107,34 +109,56 @@ class GuardedWrite:
                 found = [each for each in found if each in failed or each.entity in held]
         left = Unwritten(holds=holds)
         # A later stage's change of a row replaces its restricting part.
-        at_once = {each[:6]: each for changes in self._stages(found, left) for each in changes}
+        at_once = {each[:6]: each for _, changes in self._stages(found, left) for each in changes}
         if [*repair([*at_once.values()], keeps="all")]:
-            left = Unwritten(holds=holds)
-            for changes in self._stages(found, left):
-                if refused := dict(repair(changes)):
-                    left.refused |= refused
-                    left.holds = self._holds(left.refused)
+            return self._write_by_stage(found, Unwritten(holds=holds), repair)
         return left
 
-    def _stages(self, found: Iterable[Difference], left: Unwritten) -> Iterator[list[Difference]]:
+    def _write_by_stage(self, found: Collection[Difference], left: Unwritten, repair: Repair) -> Unwritten:
+        together: Collection[Difference] | None = None
+        for stage, changes in self._stages(found, left):
+            if stage.is_mixed and together is None:
+                together = self._write_mixed(found, left.refused, repair)
+            if refused := dict(repair([each for each in changes if each not in (together or ())])):
+                left.refused |= refused
+                left.holds = self._holds(left.refused)
+        return left
+
+    def _write_mixed(
+        self, found: Collection[Difference], refused: Collection[Difference], repair: Repair
+    ) -> set[Difference]:
+        """Write the mixed rows that Ringward accepts in one request, and return them; none if they are too many."""
+
+        def mixed(without: Collection[Difference]) -> list[Difference]:
+            stages = self._stages(found, Unwritten(holds=self._holds(without)))
+            return [each for stage, changes in stages if stage.is_mixed for each in changes if each not in without]
+
+        if self.order.is_crowded:
+            return set()
+        changes = mixed(refused)
+        if unwritable := dict(repair([each for each in changes if each.wanted is not None], is_trial=True)):
+            changes = mixed({*refused, *unwritable})
+        return set() if [*repair(changes, keeps="all")] else {*changes}
+
+    def _stages(self, found: Iterable[Difference], left: Unwritten) -> Iterator[tuple[DeliveryStage, list[Difference]]]:
         """Yield the changes to write in each stage, given the holds at that time. Add the others to ``left``."""
         by_stage = defaultdict(list)
         for change in found:
             for stage, part in self._parts_of(change):
-                by_stage[stage, self._rank_of(part, stage)].append(part)
-        turns = self.order.turns()
+                by_stage[stage, self._rank_of(part, stage)].append((part, self._claim_of(part)))
+        mixed = {claim for (stage, _), changes in by_stage.items() if stage.is_mixed for _, claim in changes if claim}
+        turns = self.order.turns(mixed)
         left.waiting = turns.waiting
         for (stage, _), changes in sorted(by_stage.items()):
             admitted = []
-            for each in changes:
-                owner = owner_of(each, self.links.leased)
+            for each, claim in changes:
                 if self._is_withheld(each, stage, left.holds):
                     left.withheld.append(each)
-                elif self._stands_alone(owner) or turns.admits(owner, stage, is_urgent=self._is_urgent(each)):
+                elif claim is None or turns.admits(claim, stage):
                     admitted.append(each)
                 else:
                     left.postponed.append(each)
-            yield admitted
+            yield stage, admitted
 
     def _parts_of(self, change: Difference) -> Iterator[tuple[DeliveryStage, Difference]]:
         denials = self.denials
@@ -168,14 +192,21 @@ class GuardedWrite:
         rows = (row for row in self.stored if member_of(row) not in denials.bans)
         return {entity_of(row) for row in rows if not (row[3] and denials.may_deny(row)) or denials.is_link(row)}
 
-    def _stands_alone(self, entity: str) -> bool:
-        """Return whether no check will read both an entity and another one, so that its change need not wait."""
-        return entity in self.emptied and not self.denials.is_linked(entity)
+    def _claim_of(self, change: Difference) -> TurnClaim | None:
+        """Return None for a change that need not wait, since no check will read both its entity and another one."""
+        owner = owner_of(change, self.links.leased)
+        if owner in self.emptied and not self.denials.is_linked(owner):
+            return None
+        return TurnClaim(owner, self.order.times.span_of(owner, change), change in self._urgent)
 
-    def _is_urgent(self, change: Difference) -> bool:
-        """Return whether a change may be meant as a ban or a revocation, as when someone joins or leaves a group."""
-        denials = self.denials
-        return change.is_of(denials.mixed) and not denials.is_link(change) and change.entity not in self.links.gone
+    @cached_property
+    def _urgent(self) -> set[Difference]:
+        """The changes of mixed rows that may be meant as bans or revocations, if any could have to wait."""
+        links = self.links
+        if not self.order.is_behind(owner_of(each, links.leased) for each in links.found):
+            return set()
+        of_remaining = [each for each in links.found if each.entity not in links.gone]
+        return restricting_changes(of_remaining, self.node, self.denials)
 
     def _is_withheld(self, change: Difference, stage: DeliveryStage, holds: Holds) -> bool:
         if stage is DeliveryStage.ALLOW:

@@ -11,7 +11,7 @@ from ..errors import CallFailed
 from . import tables
 from .delivery import BatchResult, Delivery, marks_of_refused
 from .journal import verify_next_entries
-from .order import DeliveryStage
+from .order import DeliveryStage, with_mixed
 from .reconciliation import TooManyDeletions, reconcile
 from .resolution import resolve
 from .tables import Mark
@@ -36,21 +36,14 @@ def deliver_due(delivery: Delivery) -> int:
             due = tables.due_entities(transaction, except_types=failures)
         earlier = waiting
         waiting = {}
-        by_type = defaultdict(list)
-        for entity in due:
-            by_type[parts_of(entity)[0]].append(entity)
-        for kind, entities in by_type.items():
-            try:
-                result = _deliver(delivery, kind, entities)
+        entities = with_mixed(delivery.database, due) if due else ()
+        for batch in tables.batches(each for each in entities if parts_of(each)[0] not in failures):
+            for result in _deliver_readable(delivery, batch, failures):
                 count += _delivered(result)
                 waiting |= result.waiting
-            except CallFailed:
-                raise
-            except Exception as error:
-                failures[kind] = error
         has_more = _verify_deliveries(delivery)
         # An entity that waits stays due if only a later one of its changes waits, perhaps for a type that has failed.
-        if not has_more and (not due or (waiting == earlier and len(waiting) == len(due))):
+        if not has_more and (not due or (waiting == earlier and waiting.keys() >= {*due})):
             break
     if failures:
         raise next(iter(failures.values()))
@@ -66,17 +59,38 @@ def _verify_deliveries(delivery: Delivery) -> bool:
         return False
 
 
-def _deliver(delivery: Delivery, kind: str, entities: Collection[str]) -> BatchResult:
+def _deliver_readable(
+    delivery: Delivery, entities: Collection[str], failures: dict[str, Exception]
+) -> Iterator[BatchResult]:
+    """Deliver the entities of all types together, or if that fails, each type alone. Add its error to ``failures``."""
+    by_type = defaultdict(list)
+    for entity in entities:
+        by_type[parts_of(entity)[0]].append(entity)
+    try:
+        yield _deliver(delivery, entities)
+    except CallFailed:
+        raise
+    except Exception as error:
+        if len(by_type) == 1:
+            failures[next(iter(by_type))] = error
+        else:
+            for each in by_type.values():
+                yield from _deliver_readable(delivery, each, failures)
+
+
+def _deliver(delivery: Delivery, entities: Collection[str]) -> BatchResult:
     result = BatchResult(())
-    is_known = kind in delivery.database.declarations
     resolve(delivery.database, entities)
-    # The unresolved marks of an unknown type are included, so that ``deliver_batch`` refuses them.
-    if plain := [each for each in entities if not (is_known and parts_of(each)[1])]:
+    # The unresolved marks of an unknown type are left in, so that ``deliver_batch`` refuses them.
+    unresolved = {
+        each for each in entities if parts_of(each)[0] in delivery.database.declarations and parts_of(each)[1]
+    }
+    if plain := [each for each in entities if each not in unresolved]:
         result = delivery.deliver_batch(plain)
     # A comparison takes long, so it waits while there is a backlog.
-    if is_known and len(entities) < tables.BATCH_SIZE // 10:
-        for entity in (each for each in entities if parts_of(each)[1] == ALL):
-            _compare(delivery, kind, entity)
+    if len(entities) < tables.BATCH_SIZE // 10:
+        for entity in sorted(each for each in unresolved if parts_of(each)[1] == ALL):
+            _compare(delivery, parts_of(entity)[0], entity)
     return result
 
 

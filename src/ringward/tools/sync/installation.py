@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ringward.model.errors import InvalidRequest
-from ringward.sdk.outbox.tables import Mark, add_marks, is_next
+from ringward.sdk.outbox.tables import IS_NEXT, Mark, add_marks
 from ringward.sdk.outbox.triggers import installation as triggers
 from ringward.sdk.outbox.watches import ALL
 from ringward.tools.documents.documents import SourceDocument
@@ -23,7 +23,7 @@ COMPARISON = f"/{ALL}:"
 IS_COMPARISON = f"entity ~ '^[^:]*/{ALL}:'"
 IS_REFUSED = "(due_at > 0 AND error <> '')"
 IS_LOADED = "(SELECT compared_at IS NOT NULL FROM ringward_installation)"
-IS_NEXT = f"{is_next()} AND (due_at >= 0 OR {IS_LOADED})"
+IS_READY = f"{IS_NEXT} AND (due_at >= 0 OR {IS_LOADED})"
 OTHER_FILE = "RW001"
 """The SQLSTATE of ``expect``."""
 
@@ -81,7 +81,7 @@ BEGIN
          FROM ringward_outbox AS mark WHERE due_at BETWEEN 0 AND 0 AND changed_at IS NOT NULL AND {_IS_DUE}
          ORDER BY due_at DESC, changed_at DESC LIMIT most / 2) UNION ALL
         (SELECT entity, 2 * row_number() OVER (ORDER BY id) + 1 FROM ringward_outbox AS mark
-         WHERE {_IS_DUE} AND {IS_NEXT} ORDER BY id LIMIT most / 2)
+         WHERE {_IS_DUE} AND {IS_READY} ORDER BY id LIMIT most / 2)
       ) AS both_ends GROUP BY entity ORDER BY min(place);
       EXIT WHEN FOUND;
     END IF;

@@ -20,13 +20,14 @@ from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
 from ringward.sdk.outbox.denials import members_in
 from ringward.sdk.outbox.leases import Heartbeat
+from ringward.sdk.outbox.order import with_mixed
 from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified, unqualified
 from ringward.sdk.outbox.watches import UNPLACED, parts_of
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.sync.connections import SCHEMA, StatementFailed
 from ringward.tools.sync.database import SyncDatabase, SyncTransaction
 from ringward.tools.sync.delivery import SyncDelivery, marks_by_transaction, rows_of_tenant
-from ringward.tools.sync.installation import IS_LOADED, IS_NEXT, OTHER_FILE
+from ringward.tools.sync.installation import IS_LOADED, IS_READY, OTHER_FILE
 from ringward.tools.sync.selects import tenants_by_id, tenants_of
 
 _log = logging.getLogger(__name__)
@@ -105,7 +106,8 @@ class SyncTarget:
                 entities.update(
                     unqualified(each, tenant) for each in self._due_under(f":{tenant}/", BATCH_SIZE - len(entities))
                 )
-            changed += self._deliver(tenant, sorted(entities))
+            ordered = with_mixed(replace(self.database, tenant=tenant), entities) if self._is_loaded() else entities
+            changed += sum(self._deliver(tenant, sorted(each)) for each in batches(ordered))
             if time.monotonic() > deadline:
                 break
         return changed
@@ -201,7 +203,7 @@ class SyncTarget:
     def _due_under(self, infix: str, limit: int) -> list[str]:
         """Return the names of some due marks that begin with a type and a text."""
         statement = (
-            f"SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at <= 0 AND {IS_NEXT}"  # noqa: S608
+            f"SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at <= 0 AND {IS_READY}"  # noqa: S608
             " ORDER BY entity LIMIT ?"
         )
         after = infix[:-1] + chr(ord(infix[-1]) + 1)
