@@ -392,9 +392,10 @@ def _assert_reports(report, checks, before, after):
         if not impact.affected:
             assert expected.keys() <= {pb.ACCESS_CHANGE_KIND_UNDECIDED}, (member, target)
             continue
-        found = {one.kind: one for one in impact.changes if one.subject_type == "#".join(filter(None, target))}
+        present = [one for one in impact.changes if not one.HasField("as_of")]
+        found = {one.kind: one for one in present if one.subject_type == "#".join(filter(None, target))}
         # The types that no relation leads to are reported together.
-        found = found or {one.kind: one for one in impact.changes if not one.subject_type}
+        found = found or {one.kind: one for one in present if not one.subject_type}
         for kind, pairs in expected.items():
             assert kind in found, (member, target)
             if found[kind].subject_type or not target.relation:

@@ -56,11 +56,14 @@ def test_a_name_too_long_for_requests_has_no_rows(ringward):
     assert "unchanged for the stored data (it is new)" in ringward("schema", "diff", "-", stdin=draft).stdout
 
 
-@pytest.mark.parametrize("option", ["--from", "--until"])
-def test_relationships_that_start_or_end_later_get_a_warning(ringward, option):
-    assert not ringward("schema", "diff", "-", stdin=ANY_SIZE).stderr
-    ringward("data", "write", "document:1#owner@user:kim", option, "2099-01-01T00:00:00Z")
-    assert "only the present was compared" in ringward("schema", "diff", "-", stdin=ANY_SIZE).stderr
+def test_a_gain_at_a_later_start_stops_a_pipeline(ringward):
+    ringward("data", "delete", "team:a#member@user:bob", "document:1#owner@team:a#member", "--yes")
+    ringward("schema", "diff", "-", "--fail-on-gain", stdin=ANY_SIZE.replace("100", "20"))
+    ringward("data", "write", "document:1#owner@user:kim", "--from", "2099-01-01T00:00:00Z")
+    ringward("schema", "diff", "-", "--fail-on-gain", stdin=ANY_SIZE.replace("100", "20"))
+    result = ringward("schema", "diff", "-", "--fail-on-gain", stdin=ANY_SIZE, code=3)
+    assert "1 user gains it on 1 document as of 2099-01-01T00:00:00Z, such as kim" in result.stdout
+    ringward("schema", "write", "-", "--fail-on-gain", stdin=ANY_SIZE, code=3)
 
 
 def test_a_mistyped_tenant_does_not_pass_a_pipeline(run, address):

@@ -1,6 +1,10 @@
-"""Runs a comparison over a reader, and verifies its counts."""
+"""Runs a comparison over a reader, verifies its counts, and generates drafts."""
 
 from __future__ import annotations
+
+import re
+
+from hypothesis import strategies as st
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED
 from ringward.explain.impact.affected import AffectedMembers
@@ -11,7 +15,7 @@ from ringward.explain.replay.draft_rows import DraftRenames
 from ringward.model.renames.log import NO_RENAMES
 from ringward.model.snapshot import Snapshot
 from ringward.proto.ringward.v1 import insight_pb2 as pb
-from tests.support.cases import IDS
+from tests.support.cases import IDS, PERMISSIONS, RELATIONS, TYPES, cases, schemas
 
 KINDS = {
     (DENIED, ALLOWED): pb.ACCESS_CHANGE_KIND_GAIN,
@@ -23,6 +27,20 @@ KINDS = {
     (FAILED, FAILED): pb.ACCESS_CHANGE_KIND_UNDECIDED,
 }
 SUBJECTS = (*IDS, "*", "")
+
+
+@st.composite
+def edits(draw):
+    """A case, and two schemas that differ in some lines. The rule `within` fails exactly without context data."""
+    case, (other, _) = draw(cases()), draw(schemas())
+    draft = case.schema.replace("level > 1", draw(st.sampled_from(["level > 1", "level > 1", "level < 1"])))
+    members = st.tuples(st.sampled_from(TYPES), st.sampled_from(RELATIONS + PERMISSIONS))
+    for kind, name in draw(st.lists(members, min_size=1, max_size=4)):
+        line = re.compile(rf"(?s:(entity {kind} .*?))((?:relation|permission) {name} .*)")
+        draft = line.sub(rf"\1{line.search(other)[2]}", draft)
+    if draw(st.booleans()):
+        draft = draft.replace("entity doc {", "entity doc {\n  permission share = view not owner")
+    return case, *draw(st.permutations([text.replace("flag || ", "") for text in (case.schema, draft)]))
 
 
 async def compared(reader, before, after):

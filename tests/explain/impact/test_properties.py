@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections import defaultdict
 from itertools import product
 
@@ -18,25 +17,11 @@ from ringward.model.tuples import EntityRef, SubjectRef
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.compiler import compile_schema
 from ringward.storage.reads import KnownEntities
-from tests.explain.impact.comparing import KINDS, SUBJECTS, assert_counts, compared
-from tests.support.cases import PERMISSIONS, RELATIONS, TYPES, cases, schemas
+from tests.explain.impact.comparing import KINDS, SUBJECTS, assert_counts, compared, edits
+from tests.support.cases import TYPES
 from tests.support.listings import listed
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator
-
-
-@st.composite
-def edits(draw):
-    """A case, and two schemas that differ in some lines. The rule `within` fails exactly without context data."""
-    case, (other, _) = draw(cases()), draw(schemas())
-    draft = case.schema.replace("level > 1", draw(st.sampled_from(["level > 1", "level > 1", "level < 1"])))
-    members = st.tuples(st.sampled_from(TYPES), st.sampled_from(RELATIONS + PERMISSIONS))
-    for kind, name in draw(st.lists(members, min_size=1, max_size=4)):
-        line = re.compile(rf"(?s:(entity {kind} .*?))((?:relation|permission) {name} .*)")
-        draft = line.sub(rf"\1{line.search(other)[2]}", draft)
-    if draw(st.booleans()):
-        draft = draft.replace("entity doc {", "entity doc {\n  permission share = view not owner")
-    return case, *draw(st.permutations([text.replace("flag || ", "") for text in (case.schema, draft)]))
 
 
 @settings(max_examples=200, deadline=None)

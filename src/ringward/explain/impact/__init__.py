@@ -5,10 +5,11 @@ a limit or a rule that reads context data, is reported as unknown and never as u
 through replay/draft_rows.py.
 
     for a draft      comparer.py handles CompareSchema, name_pairs.py pairs the names of each renamed member,
-                     affected.py finds the members whose meaning may differ
+                     affected.py finds the members whose meaning may differ, draft_times.py compares them now and later
     for a change     previewer.py handles Preview, edited_rows.py shows the rows after the change,
                      reach.py finds the entities and subjects that it can affect,
-                     timed_inputs.py the timed rows that they depend on, timeline.py the times to compare
+                     timed_inputs.py the timed rows that they depend on
+    timeline.py      lists the later starts and ends; timed_results.py joins the results of all times
     comparison.py    compares the sides entity by entity, and counts the changes
     lookup.py        finds the subjects of many entities on both sides, as the bit sets of bitsets.py
     data.py          defines the sides, reads their data, and groups entities that must have the same subjects

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 
 from ringward.api.streams import Responses
 from ringward.cluster.invoker.invoker import Invoker
 from ringward.cluster.invoker.state.state import StateRequest
 from ringward.explain.impact.affected import AffectedMembers
-from ringward.explain.impact.comparison import AccessComparison
 from ringward.explain.impact.data import ComparedSide, TenantSnapshot
+from ringward.explain.impact.draft_times import DraftComparison
 from ringward.explain.impact.limits import ComparisonLimits, ComparisonSlots
 from ringward.explain.impact.name_pairs import NamePairs
 from ringward.explain.replay.draft_rows import DraftRenames
@@ -21,7 +20,6 @@ from ringward.model.errors import FailedPrecondition
 from ringward.model.renames.log import NameChange, name_in_use
 from ringward.model.renames.names import DataName, NameUse
 from ringward.model.snapshot import encode_snap_token
-from ringward.model.turns import give_way
 from ringward.model.waiting import until_done
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.renames import ensure_old_names_exist
@@ -58,6 +56,8 @@ class SchemaComparer:
         resolver = self._invoker.resolver
         draft = await self._invoker.tenants.catalog.draft(request.schema)
         wanted = StateRequest(tenant, schema_version=request.schema_version)
+        # Read first, so that no start or end falls between the snapshot and this time.
+        now = int((await self._storage.times.now()).timestamp())
         at = await resolver.resolve(wanted)
         data = TenantSnapshot(self._invoker.lookups.memory(at, CheckRequest(tenant, (), 0)).reader, tenant, at.snapshot)
         texts = schema_texts(self._storage.schemas, tenant)
@@ -66,11 +66,17 @@ class SchemaComparer:
         await self._ensure_unused(data, drafted.filled)
         pairs = NamePairs(at.plan.schema, drafted, at.renames)
         affected = await asyncio.to_thread(AffectedMembers, at.plan, draft, pairs)
-        with_copies = replace(data, reader=drafted.reader_over(data.reader))
-        comparison = AccessComparison(
+        sides = (
             ComparedSide(at.plan, data, pairs.in_stored),
-            ComparedSide(draft, with_copies, pairs.in_draft, drafted.originals),
-            difference=affected,
+            ComparedSide(draft, data, pairs.in_draft, drafted.originals),
+        )
+        has_times = bool(affected.passes) and await self._storage.has_times(tenant, at.snapshot)
+        comparison = DraftComparison(
+            sides,
+            drafted,
+            affected,
+            schedule=self._storage.schedule if has_times else None,
+            now=at.snapshot.time or now,
             examples=limits.examples,
         )
         token = encode_snap_token(at.snapshot, self._storage.mark)
@@ -88,12 +94,11 @@ class SchemaComparer:
                 work.cancel()
                 await asyncio.gather(work, return_exceptions=True)
             interruption = work.result()
-            if warning := await self._warning_of_times(data):
-                yield response(progress=1, warning=warning)
+            # Memory keeps what a subject had, so ask the store whether one was erased meanwhile.
+            await self._storage.schedule.read_pending(tenant, at.snapshot, TupleFilter(), PageRequest(1))
         if (latest := (await resolver.resolve(wanted)).state.schema_version) != at.state.schema_version:
             raise FailedPrecondition(f"schema version {latest} was written during the comparison; compare again")
-        for impact in comparison.results(interruption):
-            await give_way()
+        async for impact in comparison.results(interruption):
             yield response(progress=1, result=impact)
 
     async def _ensure_unused(self, data: TenantSnapshot, filled: Sequence[NameChange]) -> None:
@@ -115,17 +120,3 @@ class SchemaComparer:
         if (await self._storage.read_tuples(*at, where, page)).items:
             return True
         return bool((await self._storage.schedule.read_pending(*at, where, page)).items)
-
-    async def _warning_of_times(self, data: TenantSnapshot) -> str:
-        """Return a warning if the tenant has timed relationships, else an empty text.
-
-        Raises:
-            SnapshotExpired: The tenant was deleted meanwhile, or a subject was erased.
-        """
-        page = await self._storage.schedule.read_pending(data.tenant, data.snapshot, TupleFilter(), PageRequest(1))
-        if not page.items and not await self._invoker.tenants.has_times(data.tenant, data.snapshot):
-            return ""
-        example = f", such as {page.items[0]}" if page.items else ""
-        return (
-            f"only the present was compared; access may differ further once timed relationships start or end{example}"
-        )

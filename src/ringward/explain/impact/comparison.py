@@ -105,10 +105,7 @@ class AccessComparison:
                 may_narrow=(is_incomplete and can_change(self._difference, member, gaining=False))
                 or not kinds <= _ONLY_WIDENS,
             )
-            is_new, is_removed = (
-                (member[0], one.names.name(*member)) not in one.plan.schema.reach for one in self._sides
-            )
-            impact.summary.extend(summary_of(impact, is_new=is_new, is_removed=is_removed))
+            summarize(impact, self._sides)
             yield impact
 
     async def _find_entities(self) -> None:
@@ -234,6 +231,13 @@ class AccessComparison:
                 found(entity_id, name, before, after, groups[entity_id])
                 await give_way()
             start += size
+
+
+def summarize(impact: pb.PermissionImpact, sides: Sequence[ComparedSide]) -> None:
+    """Give a result its summary, which also says if only one side has the member."""
+    kind = impact.entity_type
+    is_new, is_removed = ((kind, one.names.name(kind, impact.permission)) not in one.plan.schema.reach for one in sides)
+    impact.summary.extend(summary_of(impact, is_new=is_new, is_removed=is_removed))
 
 
 def can_change(difference: SideDifference, member: MemberKind, *, gaining: bool) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from ringward.model.attributes import AttributeValue, EntityAttribute
@@ -83,15 +83,29 @@ class EditedRowsReader:
 
     def __init__(self, reader: GraphReader, difference: RowDifference) -> None:
         self._reader = reader
-        self._difference = difference
-        self._added: dict[tuple[str, str, str], list[SubjectRef]] = defaultdict(list)
-        for row in difference.added:
-            self._added[row[:3]].append(row.subject)
+        self._values = difference.values
+        self._entities: set[tuple[str, str]] = set()
+        self._removed: set[RelationTuple] = set()
+        # By entity and relation, and by whether the subject is a userset.
+        self._added: dict[tuple[str, str, str, bool], set[SubjectRef]] = defaultdict(set)
+        # The entity ids of the added rows, by their other fields.
+        self._holding: dict[tuple[str, ...], set[str]] = defaultdict(set)
         self._whole: dict[Wanted, Wanted] = {}
+        self.advance(difference)
+
+    def advance(self, step: RowDifference) -> None:
+        """Also add and remove the relationships of a further difference, at a cost that depends only on its size."""
+        self._entities |= step.entities
+        self._removed.update(step.removed)
+        for row in step.removed:
+            self._added.get((*row[:3], bool(row.subject_relation)), set()).discard(row.subject)
+        for row in step.added:
+            self._added[*row[:3], bool(row.subject_relation)].add(row.subject)
+            self._holding[row.entity_type, *row[2:]].add(row.entity_id)
 
     async def read(self, tenant: str, snapshot: Snapshot, reads: Sequence[EntityRead]) -> Sequence[Facts]:
         """See GraphReader."""
-        edited = self._difference.entities
+        edited = self._entities
         whole = [self._whole_read(read) if read[:2] in edited else read for read in reads]
         found = zip(reads, await self._reader.read(tenant, snapshot, whole), strict=True)
         return [self._edited_facts(read, facts) if read[:2] in edited else facts for read, facts in found]
@@ -124,23 +138,27 @@ class EditedRowsReader:
         entity = read[:2]
         wanted = read.wanted
 
-        def subjects(relation: str, stored: Iterable[SubjectRef]) -> list[SubjectRef]:
-            kept = (one for one in stored if (*entity, relation, *one) not in self._difference.removed)
-            found = {*kept, *self._added.get((*entity, relation), ())}
+        def added(relation: str, *, is_userset: bool) -> Collection[SubjectRef]:
+            return self._added.get((*entity, relation, is_userset), ())
+
+        def subjects(relation: str, stored: Iterable[SubjectRef], *more: SubjectRef) -> list[SubjectRef]:
+            kept = (one for one in stored if (*entity, relation, *one) not in self._removed)
+            found = {*kept, *added(relation, is_userset=True), *more}
             return sorted(found, key=lambda one: (one.relation, one.type, one.id))
 
         memberships = {
             name
             for name in wanted.memberships
-            if read.subject in subjects(name, [read.subject] if name in facts.memberships else ())
+            if read.subject in added(name, is_userset=bool(read.subject.relation))
+            or (name in facts.memberships and (*entity, name, *read.subject) not in self._removed)
         }
-        usersets = {
-            name: [one for one in subjects(name, facts.usersets.get(name, ())) if one.relation]
-            for name in wanted.usersets
+        usersets = {name: subjects(name, facts.usersets.get(name, ())) for name in wanted.usersets}
+        every = {
+            name: subjects(name, facts.subjects.get(name, ()), *added(name, is_userset=False))
+            for name in wanted.subjects
         }
-        every = {name: subjects(name, facts.subjects.get(name, ())) for name in wanted.subjects}
         values = {
-            name: self._difference.values.get(EntityAttribute(*entity, name), facts.attributes.get(name))
+            name: self._values.get(EntityAttribute(*entity, name), facts.attributes.get(name))
             for name in wanted.attributes
         }
         attributes = {name: value for name, value in values.items() if value is not None}
@@ -149,27 +167,26 @@ class EditedRowsReader:
     def _edited_range(self, listing: Listing, stored: IdRange, beyond: str) -> IdRange:
         ids = stored.ids
         if isinstance(listing, SubjectsHeld):
-            if (listing.entity_type, listing.entity_id) not in self._difference.entities:
+            if (listing.entity_type, listing.entity_id) not in self._entities:
                 return stored
             start = (listing.entity_type, listing.entity_id, listing.relation, listing.subject_type)
-            ids = [one for one in ids if (*start, one, listing.subject_relation) not in self._difference.removed]
+            ids = [one for one in ids if (*start, one, listing.subject_relation) not in self._removed]
         added = sorted(self._added_ids(listing))
         end = len(added) if stored.through is None else bisect_right(added, stored.through)
         return IdRange(sorted({*ids, *added[bisect_right(added, beyond) : end]}), stored.through)
 
     def _added_ids(self, listing: Listing) -> Iterator[str]:
-        rows = self._difference.added
-        values = self._difference.values
+        values = self._values
         match listing:
             case SubjectsHeld(kind, entity_id, relation, subject_type, subject_relation):
-                subjects = self._added.get((kind, entity_id, relation), ())
+                subjects = self._added.get((kind, entity_id, relation, bool(subject_relation)), ())
                 yield from (one.id for one in subjects if (one.type, one.relation) == (subject_type, subject_relation))
             case EntitiesHolding(kind, relation, subject_type, subject_relation, subject_ids):
-                held = {(kind, relation, subject_type, one, subject_relation) for one in subject_ids}
-                yield from (row.entity_id for row in rows if (row.entity_type, *row[2:]) in held)
+                for one in subject_ids:
+                    yield from self._holding.get((kind, relation, subject_type, one, subject_relation), ())
             case KnownEntities(kind):
-                yield from (row.entity_id for row in rows if row.entity_type == kind)
-                yield from (row.subject_id for row in rows if row.subject_type == kind)
+                yield from (key[1] for key in self._added if key[0] == kind)
+                yield from (key[3] for key in self._holding if key[2] == kind)
                 yield from (key.entity_id for key, value in values.items() if value and key.entity_type == kind)
             case WithAttribute(kind, name):
                 yield from (key.entity_id for key in values if (key.entity_type, key.name) == (kind, name))

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple, Protocol
 from weakref import WeakValueDictionary
 
-from ringward.model.errors import InvalidRequest
+from ringward.model.errors import InvalidRequest, LimitExceeded
 
 _DEFAULT_TIME_LIMIT_MS = 120_000
 _MAX_TIME_LIMIT_MS = 3_600_000
@@ -50,13 +50,16 @@ class ComparisonSlots:
     async def run(self, tenant: str, work: Callable[[], Awaitable[None]], *, limit_s: float) -> str:
         """Run work until it ends or the time is up, and return the reason to give for what it has not finished.
 
-        The time limit includes the wait for other comparisons. The errors of the work pass through.
+        The time limit includes the wait for other comparisons. LimitExceeded from the work is such a reason too, and
+        its other errors pass through.
         """
         of_tenant = self._tenants.setdefault(tenant, asyncio.Semaphore(self._per_tenant))
         waited = " after waiting for another comparison" if of_tenant.locked() or self._running.locked() else ""
         try:
             async with asyncio.timeout(limit_s) as limit, of_tenant, self._running:
                 await work()
+        except LimitExceeded as error:
+            return str(error)
         except TimeoutError:
             if not limit.expired():
                 raise

@@ -19,10 +19,10 @@ from ringward.explain.impact.limits import ComparisonLimits, ComparisonSlots
 from ringward.explain.impact.reach import ReachedPlaces, previewed_members
 from ringward.explain.impact.summary import summary_of
 from ringward.explain.impact.timed_inputs import TimedInputs
+from ringward.explain.impact.timed_results import TimedResults
 from ringward.explain.impact.timeline import ChangeTimeline
 from ringward.model.check import CheckRequest
 from ringward.model.current_call import current_call
-from ringward.model.errors import LimitExceeded
 from ringward.model.periods import Relationship
 from ringward.model.renames.names import NO_TRANSLATION
 from ringward.model.snapshot import encode_snap_token
@@ -67,10 +67,7 @@ class PreviewService:
         preview = _ChangePreview(change, data, self._storage, examples=limits.examples)
         left_s = current_call().time_left_s()
         limit_s = min(limits.time_s, inf if left_s is None else left_s * _SHARE_OF_DEADLINE)
-        try:
-            interruption = await self._slots.run(change.tenant, preview.run, limit_s=limit_s)
-        except LimitExceeded as error:
-            interruption = str(error)
+        interruption = await self._slots.run(change.tenant, preview.run, limit_s=limit_s)
         # Memory keeps what a subject had, so ask the store whether one was erased meanwhile.
         await self._storage.schedule.read_pending(change.tenant, at.snapshot, TupleFilter(), PageRequest(1))
         return pb.PreviewResponse(
@@ -89,13 +86,8 @@ class _ChangePreview:
         self._storage = storage
         self._examples = examples
         self._plan = change.at.plan
-        self._impacts = {
-            (kind, name): PermissionImpact(entity_type=kind, permission=name)
-            for kind, name in self._plan.derived(previewed_members)
-        }
-        self._running: tuple[int, AccessComparison] | None = None
+        self._results = TimedResults(self._plan.derived(previewed_members), now=change.rows.now)
         self._reach: ReachedPlaces | None = None
-        self._reported: set[tuple[str, str, bytes]] = set()
         self._is_finished = False
 
     async def run(self) -> None:
@@ -117,46 +109,23 @@ class _ChangePreview:
             states = await timeline.sides_at(time, data, edits, difference.all_subjects())
             before, after = (ComparedSide(plan, each, NO_TRANSLATION) for each in states)
             comparison = AccessComparison(before, after, difference=difference, examples=self._examples)
-            self._running = time, comparison
-            await comparison.run()
-            self._collect("")
+            await self._results.run(comparison, time)
         self._is_finished = True
 
     async def results(self, interruption: str) -> Iterable[PermissionImpact]:
         """Return the result for each reported member; see ``AccessComparison.results``."""
-        self._collect(interruption)
-        for member, impact in self._impacts.items():
+        self._results.collect(interruption)
+        for member, impact in self._results.impacts.items():
             await give_way()
             if not self._is_finished:
                 may_widen, may_narrow = (
                     self._reach is None or can_change(self._reach, member, gaining=each) for each in (True, False)
                 )
-                if may_widen or may_narrow:
-                    impact.MergeFrom(PermissionImpact(affected=True, may_widen=may_widen, may_narrow=may_narrow))
-                    impact.incomplete = impact.incomplete or interruption
+                self._results.leave_open(member, interruption, may_widen=may_widen, may_narrow=may_narrow)
             impact.summary.extend(summary_of(impact))
-        return self._impacts.values()
+        return self._results.impacts.values()
 
     def _pages(
         self, read: Callable[..., Awaitable[Page[Relationship]]], where: TupleFilter
     ) -> AsyncIterator[Sequence[Relationship]]:
         return pages(partial(read, self._data.tenant, self._data.snapshot._replace(time=0), where))
-
-    def _collect(self, interruption: str) -> None:
-        """Add the results of the current comparison, without the changes that an earlier one has found too."""
-        if self._running is None:
-            return
-        time, comparison = self._running
-        self._running = None
-        for found in comparison.results(interruption):
-            impact = self._impacts[found.entity_type, found.permission]
-            for change in found.changes:
-                if (key := (found.entity_type, found.permission, change.SerializeToString())) not in self._reported:
-                    self._reported.add(key)
-                    impact.changes.append(change)
-                    if time != self._change.rows.now:
-                        impact.changes[-1].as_of.FromSeconds(time)
-            impact.affected |= found.affected
-            impact.may_widen |= found.may_widen
-            impact.may_narrow |= found.may_narrow
-            impact.incomplete = impact.incomplete or found.incomplete

@@ -6,7 +6,7 @@ It walks from those entities along every link that is stored, pending or written
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Set
 
 from ringward.engine.lookup.equations import STRANGER
 from ringward.engine.plan import Plan
@@ -35,10 +35,10 @@ class TimedInputs:
         self._edited = edited
         self._read_timed = read_timed
         inputs = plan.derived(_inputs)
-        self._needed = reachable(filter(reach.members.__contains__, reach.reported), inputs.__getitem__)
+        self._needed = inputs_of(plan, filter(reach.members.__contains__, reach.reported))
         # ``@user.name`` joins every user to every entity, so no walk can narrow these down.
         own = (one.kind for member in self._needed for one in inputs[member] if one.is_everywhere)
-        self._anywhere = reachable([*own, *(reach.everywhere & self._needed)], inputs.__getitem__)
+        self._anywhere = inputs_of(plan, [*own, *(reach.everywhere & self._needed)])
         self._waiting = defaultdict(dict[str, None], {kind: ids.copy() for kind, ids in reach.of_type.items()})
         self._found: dict[RelationTuple, TupleEdit] = {}
 
@@ -94,6 +94,11 @@ class TimedInputs:
 def is_link(plan: Plan, row: RelationTuple) -> bool:
     """Return whether a check can follow a row to the entity of its subject."""
     return bool(row.subject_relation or plan.reverse.arrows.get((row.entity_type, row.relation)))
+
+
+def inputs_of(plan: Plan, members: Iterable[MemberKind]) -> Set[MemberKind]:
+    """Return some members, and all that they depend on."""
+    return reachable(members, plan.derived(_inputs).__getitem__)
 
 
 def _inputs(plan: Plan) -> Mapping[MemberKind, list[Edge]]:

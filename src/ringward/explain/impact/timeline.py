@@ -16,12 +16,26 @@ from ringward.explain.impact.data import TenantSnapshot
 from ringward.explain.impact.edited_rows import EditedRowsReader, RowDifference
 from ringward.explain.impact.reach import ReachedPlaces
 from ringward.explain.impact.timed_inputs import is_link
-from ringward.model.periods import ALWAYS
+from ringward.model.periods import ALWAYS, Period
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.model.turns import give_way, in_slices
 from ringward.storage.edits import RowEdits, TupleEdit
 
 _ROWS_PER_SLICE = 200
+
+
+class LaterSteps:
+    """What starts and what ends at each Unix time after ``now``."""
+
+    def __init__(self, now: int) -> None:
+        self._now = now
+        self.by_time: dict[int, RowDifference] = defaultdict(RowDifference)
+
+    def add(self, row: RelationTuple, period: Period) -> None:
+        """Add the start and the end of a row."""
+        for time, holds in zip(period, (True, False), strict=True):
+            if time and time > self._now:
+                self.by_time[time].add(row, holds=holds)
 
 
 class ChangeTimeline:
@@ -34,9 +48,7 @@ class ChangeTimeline:
         # By the only subject that they concern, as ``type:id``. None has the links, usersets and wildcards.
         self._rows: dict[str | None, dict[RelationTuple, TupleEdit]] = defaultdict(dict)
         # What starts and ends at each time, without the change and with it.
-        self._steps: dict[int, tuple[RowDifference, RowDifference]] = defaultdict(
-            lambda: (RowDifference(), RowDifference())
-        )
+        self._steps = LaterSteps(now), LaterSteps(now)
 
     async def add(self, edits: Mapping[RelationTuple, TupleEdit]) -> None:
         """Add rows, except those of subjects that the change cannot affect."""
@@ -48,18 +60,14 @@ class ChangeTimeline:
                 if subject is None or subjects.has(subject):
                     self._rows[subject][row] = edits[row]
                     for side, period in enumerate(edits[row]):
-                        starts_at, ends_at = period or ALWAYS
-                        if starts_at and starts_at > self._now:
-                            self._steps[starts_at][side].added.append(row)
-                        if ends_at and ends_at > self._now:
-                            self._steps[ends_at][side].removed[row] = None
+                        self._steps[side].add(row, period or ALWAYS)
 
     async def times(self) -> AsyncIterator[tuple[int, ReachedPlaces]]:
         """Yield the present and the later times that can show something new, each with what to compare."""
         yield self._now, self._reach
-        for time in sorted(self._steps):
+        for time in sorted({*self._steps[0].by_time, *self._steps[1].by_time}):
             await give_way()
-            before, after = [await ReachedPlaces.of(self._plan, step) for step in self._steps[time]]
+            before, after = [await ReachedPlaces.of(self._plan, steps.by_time[time]) for steps in self._steps]
             if (narrowed := self._reach.newly_differing(before, after)).passes:
                 yield time, narrowed
 

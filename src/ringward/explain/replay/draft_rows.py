@@ -12,7 +12,7 @@ from dataclasses import replace
 from ringward.model.renames.log import RenameLog
 from ringward.model.renames.names import DataName, NameTranslation, NameUse
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import SubjectRef
+from ringward.model.tuples import RelationTuple, SubjectRef
 from ringward.schema.compiled import CompiledSchema
 from ringward.storage.reads import (
     EntityRead,
@@ -53,6 +53,18 @@ class DraftRenames:
     def has_name(self, name: DataName) -> bool:
         """Return whether the draft declares a name, or would copy its rows."""
         return self.schema.has_name(name) or name in self._originals.values()
+
+    def with_copies(self, row: RelationTuple) -> Sequence[RelationTuple]:
+        """Return a stored row, and its forms under the names that would get copies."""
+        relations = self._names_of(row.entity_type, row.relation)
+        usersets = self._names_of(row.subject_type, row.subject_relation)
+        return [row._replace(relation=one, subject_relation=other) for one in relations for other in usersets]
+
+    def _names_of(self, kind: str, name: str) -> list[str]:
+        return [
+            name,
+            *(copy for (each, copy), original in self.originals.names.items() if (each, original) == (kind, name)),
+        ]
 
     def reader_over(self, stored: GraphReader) -> GraphReader:
         """Return a reader of the rows as the draft would find them; the same object if it needs no copies."""
