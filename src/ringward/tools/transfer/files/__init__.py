@@ -6,7 +6,8 @@ stops the import.
 
     shared    reading.py has the options, the warnings and the base class of readers
     formats   table_file.py reads CSV and TSV; json_file.py reads JSON, with json_values.py (splits a file into
-              values), json_bodies.py (recognizes the bodies of API calls) and export_lines.py (pieces of exports)
+              values), json_bodies.py (recognizes the bodies of API calls) and export_lines.py (pieces of exports);
+              command_output.py knows what the commands of SpiceDB and Keto print
     mapping   row_mapping.py turns cells into items, with the templates of columns.py
     limits    time_columns.py parses times, condition_cells.py conditions;
               unmapped_columns.py describes the other columns

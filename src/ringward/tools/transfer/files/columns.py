@@ -20,6 +20,7 @@ from ringward.model.suggestions import closest_name
 from ringward.model.tuples import ELLIPSIS_RELATION, EntityRef, RelationTuple, SubjectRef
 from ringward.text.limits import parse_json
 from ringward.tools.client.data_text import DataItem, parse_item
+from ringward.tools.transfer.files.command_output import KETO_SUBJECT_SET
 from ringward.tools.transfer.source import new_tuple, plain_relationship
 
 KindOf = Callable[[str, str], AttributeKind | None]
@@ -133,6 +134,8 @@ def templates_for(columns: Sequence[str], kind_of: KindOf) -> Sequence[RowTempla
     if entity and subject and "relation" in places:
         ending = f"#{{{userset}}}" if userset else ""
         found.append((f"{entity}#{{relation}}@{subject}{ending}", "relation"))
+    elif places.keys() >= {*references_in([KETO_SUBJECT_SET])}:
+        found.append((KETO_SUBJECT_SET, "relation"))
     if entity and "attribute" in places and "value" in places:
         kind = "{kind}:" if "kind" in places else ""
         found.append((f"{entity}${{attribute}}|{kind}{{value}}", "attribute"))

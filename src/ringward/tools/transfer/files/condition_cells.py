@@ -12,6 +12,7 @@ from ringward.model.tuples import RelationTuple
 from ringward.schema.rules.rule_functions import parse_values
 from ringward.tools.client.data_text import DataItem, parse_item
 from ringward.tools.transfer.files.columns import words_of
+from ringward.tools.transfer.files.command_output import with_separators
 from ringward.tools.transfer.source import Conditional, plain_relationship
 
 VALUES_ADVICE = "a condition's values belong in condition_context, or under context in the object condition"
@@ -24,10 +25,12 @@ _UNSET = ("", "null", "{}", "[]")
 
 
 def parse_limited_item(text: str) -> DataItem | Conditional:
-    """Parse an item as ``parse_item`` does, also accepting SpiceDB's suffixes.
+    """Parse an item as ``parse_item`` does, also accepting SpiceDB's suffixes, and the spaces that zed prints.
 
     A relationship may end in ``[caveat:{"a": 1}][expiration:TIME]``, or in either part.
     """
+    if " " in text:
+        text = with_separators(text)
     limited = _LIMITED.fullmatch(text) if text.endswith("]") else None
     if limited is None:
         return plain_relationship(text) or parse_item(text)

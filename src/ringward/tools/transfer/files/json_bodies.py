@@ -15,7 +15,8 @@ is_comment_key = re.compile(r"(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNOREC
 
 _PAGE_LISTS = ("tuples", "relation_tuples", "attributes")
 _PAGE_TOKENS = ("continuous_token", "continuation_token", "next_page_token")
-_PAGE_KEYS = frozenset(_PAGE_LISTS + _PAGE_TOKENS)
+_IS_LAST = "is_last_page"  # Keto's command adds it
+_PAGE_KEYS = frozenset({*_PAGE_LISTS, *_PAGE_TOKENS, _IS_LAST})
 
 _PERMIFY_LISTS = ("tuples", "attributes")
 _TENANT_KEYS = ("tenant_id", "tenantId")
@@ -49,6 +50,7 @@ class Body(NamedTuple):
         tenants: The tenants that it names.
         warnings: Warnings, such as about keys that have no effect.
         keeps_first_value: Whether the first of several values for an attribute counts, as in Permify's data write.
+        is_last_page: What a page of Keto's command says of itself; None for any other body.
     """
 
     rows: Sequence[object]
@@ -56,6 +58,7 @@ class Body(NamedTuple):
     tenants: Sequence[object] = ()
     warnings: Sequence[str] = ()
     keeps_first_value: bool = False
+    is_last_page: bool | None = None
 
 
 class RefusedRow(NamedTuple):
@@ -117,9 +120,9 @@ def _refuse_other_calls(fields: Mapping[str, Any], named: Set[str]) -> None:
 
 def _page(fields: Mapping[str, Any]) -> Body:
     rows = [each for key in _PAGE_LISTS for each in fields.get(key, ())]
-    if any(fields.get(key) for key in _PAGE_TOKENS):
-        return Body(rows, warnings=["a response has a token for a next page; make sure to import all pages"])
-    return Body(rows)
+    has_next = any(fields.get(key) for key in _PAGE_TOKENS) or fields.get(_IS_LAST, True) is not True
+    warnings = ["a response has a token for a next page; make sure to import all pages"] if has_next else []
+    return Body(rows, warnings=warnings, is_last_page=not has_next if _IS_LAST in fields else None)
 
 
 def _is_permify_write(fields: Mapping[str, Any], named: Set[str]) -> bool:

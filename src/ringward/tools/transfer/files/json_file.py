@@ -16,6 +16,7 @@ from ringward.tools.documents.not_json import why_not_json
 from ringward.tools.documents.text_file import TextFile
 from ringward.tools.schemas.composition import SchemaFile
 from ringward.tools.transfer.files.columns import column_name, references_in
+from ringward.tools.transfer.files.command_output import NESTED_ZED_COLUMNS, list_advice, zed_columns
 from ringward.tools.transfer.files.condition_cells import is_condition_column, parse_limited_item
 from ringward.tools.transfer.files.export_lines import export_problem, timed_relationship
 from ringward.tools.transfer.files.json_bodies import Body, InvalidSchemaBody, RefusedRow, body_of, is_comment_key
@@ -91,6 +92,8 @@ class JsonMapper:
         self._named_columns = set(map(column_name, named))
         # Keys whose object stays one column in ``_unnest``.
         self._whole = {"value", *self._named_columns, *map(column_name, options.ignored_columns)}
+        self._knows_zed = not any(name.startswith(NESTED_ZED_COLUMNS) for name in self._whole)
+        self._unfinished_page = 0  # the line of Keto's latest page, unless that is the last one
         self._decode = _decoding(json.JSONDecoder(object_pairs_hook=_unique_keys))
         self._decode_leniently = _decoding(json.JSONDecoder())
         self._padding = [""] * len(self._named)
@@ -122,8 +125,8 @@ class JsonMapper:
     def check(self, texts: Iterable[tuple[int, str]], place: str) -> Sequence[str]:
         """Return an error if JSON texts, which come with their lines, have unmapped columns.
 
-        Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read. A line of an export
-        is recorded in the context's ``shape``.
+        Raises UnusableFile for a body that is for another tenant, or whose schema cannot be read, and if Keto's last
+        page is missing. A line of an export is recorded in the context's ``shape``.
         """
         unmapped: dict[str, UnmappedColumn] = {}
         shape = self._context.shape
@@ -139,6 +142,11 @@ class JsonMapper:
                 if mapper.unmapped and len(unmapped) < MAX_UNMAPPED:
                     for each in mapper.check(cells, line):
                         unmapped.setdefault(each.name, each)
+        if self._unfinished_page:  # the missing pages may have the bans
+            raise UnusableFile(
+                f"{place}:{self._unfinished_page}: the file ends with a page that is not the last;"
+                " append the next pages, which keto prints with --page-token"
+            )
         return unmapped_errors(unmapped.values(), place)
 
     def _expects_export_line(self, value: Mapping[str, Any]) -> bool:
@@ -164,6 +172,8 @@ class JsonMapper:
         body = body_of(value, self._named_columns)
         if body and body.schema is not None:
             self.schemas.append((line, body.schema))
+        if body and body.is_last_page is not None:
+            self._unfinished_page = 0 if body.is_last_page else line
         return body
 
     def _objects_in(self, text: str, place: str, line: int) -> Sequence[Mapping[str, Any]]:
@@ -200,16 +210,28 @@ class JsonMapper:
             if _is_deletion(value):
                 self._context.warnings.add("a deletion is not imported, so what it removes still counts", line)
             mapper, cells = self._mapper_and_cells(value)
-            return mapper.items(cells, line) if _is_unicode("".join(cells)) else _UNPAIRED
+            items = mapper.items(cells, line) if _is_unicode("".join(cells)) else _UNPAIRED
+            has_item = items and not isinstance(items[0], Rejected)
+            return items if has_item or mapper.matches(cells) else self._with_list_advice(items, value, line)
         except UnusableFile:
             raise
         except InvalidRequest as error:
             return [Rejected(str(error))]
 
+    def _with_list_advice(self, items: Sequence[RowItem], value: Mapping[str, Any], line: int) -> Sequence[RowItem]:
+        """Return the rejection, if any, of an object that is no row, with advice if it has a list that may be rows."""
+        advice = list_advice(value)
+        if not advice:
+            return items
+        # The reason of a rejection is shown only in the file of rejected rows, and a skipped object has none.
+        self._context.warnings.add(f"an object is no row; {advice}", line)
+        return [Rejected(f"{each.reason}; {advice}") if isinstance(each, Rejected) else each for each in items]
+
     def _mapper_and_cells(self, value: Mapping[str, Any]) -> tuple[RowMapper, list[str]]:
         columns: list[str] = []
         cells: list[str] = []
-        for key, item in _flatten(value):
+        may_be_of_zed = self._knows_zed and ("relationship" in value or "resource" in value)
+        for key, item in (may_be_of_zed and zed_columns(value)) or _flatten(value):
             if isinstance(item, str):
                 columns.append(key)
                 cells.append(item)

@@ -19,6 +19,7 @@ from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.tools.client.data_text import DataItem
 from ringward.tools.documents.documents import UnusableFile
 from ringward.tools.transfer.files.columns import Cells, column_name, place_of, template_of, templates_for, words_of
+from ringward.tools.transfer.files.command_output import KETO_ID_ADVICE
 from ringward.tools.transfer.files.condition_cells import ConditionColumns, parse_limited_item
 from ringward.tools.transfer.files.reading import ReadContext, filter_value
 from ringward.tools.transfer.files.time_columns import in_zone, is_midnight, read_time
@@ -94,7 +95,7 @@ class RowMapper:
         if self._filters and not self._passes_filters(cells):
             return []
         try:
-            if self._is_text and cells[0].endswith("]"):
+            if self._is_text and (cells[0].endswith("]") or " " in cells[0]):
                 return [parse_limited_item(cells[0])]
             items = []
             for template in self.templates:
@@ -126,6 +127,10 @@ class RowMapper:
                 if self._columns[place] or cells[place]:
                     yield UnmappedColumn(self._columns[place], place + 1, line, cells[place])
 
+    def matches(self, cells: Cells) -> bool:
+        """Return whether a row has all the cells of any template."""
+        return any(all(map(cells.__getitem__, each.needed)) for each in self.templates)
+
     def _limited(self, item: DataItem, period: Period, cells: Cells) -> DataItem | Conditional | Rejected:
         """Return an item with the times and the condition of its row."""
         if period != ALWAYS:
@@ -138,7 +143,7 @@ class RowMapper:
             return Rejected(str(error), [item])
 
     def _is_imported(self, cells: Cells) -> bool:
-        return self._passes_filters(cells) and any(all(map(cells.__getitem__, each.needed)) for each in self.templates)
+        return self._passes_filters(cells) and self.matches(cells)
 
     def _passes_filters(self, cells: Cells) -> bool:
         tests = self._filters.items()
@@ -213,6 +218,8 @@ class RowMapper:
 
 def _why_no_template(columns: Sequence[str]) -> str:
     names = set(map(column_name, columns))
+    if names >= {"namespace", "object", "relation", "subject_id"}:
+        return KETO_ID_ADVICE
     if "relation" in names:
         return "has a relation, but not both an entity and a subject, each with a type and an id"
     if "attribute" in names:

@@ -15,6 +15,7 @@ from ringward.tools.documents.documents import UnusableFile, refuse_secrets
 from ringward.tools.documents.not_json import wrapped_json_problem
 from ringward.tools.documents.text_file import TextFile
 from ringward.tools.transfer.files.columns import Cells, column_name, references_in
+from ringward.tools.transfer.files.command_output import keto_table_problem
 from ringward.tools.transfer.files.condition_cells import parse_limited_item
 from ringward.tools.transfer.files.json_file import JsonMapper
 from ringward.tools.transfer.files.reading import FileReader, ReadContext
@@ -342,6 +343,8 @@ class TableFile(FileReader):
             first = 1
             delimiters = [head[0][4]]
             head = ["\n", *head[1:]]
+        if problem := keto_table_problem("".join(head)):
+            raise InvalidRequest(problem)
         if layout := self._layout_of_rejected(head):
             return layout
         rows = {delimiter: _first_rows(head, delimiter)[:_MAX_ABOVE] for delimiter in delimiters}
