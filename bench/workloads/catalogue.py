@@ -50,9 +50,8 @@ _WIDTH = 300  # groups that an expensive check visits
 # Callers for each node. They must keep it busy for a period of its CPU limit, even while other nodes are throttled.
 _SATURATING_CALLERS = 64
 # Loads of --overload, as multiples of the capacity.
-_OFFERED = (0.5, 0.9, 1.3, 2, 3)
-_FLOODING_TENANT_LOAD = 2
-_QUIET_TENANT_LOAD = 0.05
+_OFFERED = (0.5, 0.9, 1.3, 2, 4)
+_QUIET_TENANT_LOAD = 0.05  # a part of each
 
 
 def choose_workloads(options: BenchOptions) -> Sequence[Workload]:
@@ -143,17 +142,9 @@ def cluster_workloads(size: int, names: Sequence[str]) -> Sequence[Workload]:
 
 def _overload_workloads(size: int) -> Iterator[Workload]:
     data = TwoDrivesApplication(size // 2)
-    callers = _SATURATING_CALLERS
-    for part, offered in enumerate(_OFFERED, 2):
-        yield Workload("overload", {"offered": offered}, data, UnevenChecks(data, part=part), callers_per_node=callers)
-    both = UnevenChecks(data, part=1, quiet_share=_QUIET_TENANT_LOAD / (_FLOODING_TENANT_LOAD + _QUIET_TENANT_LOAD))
-    yield Workload(
-        "overload-tenants",
-        {"offered": _FLOODING_TENANT_LOAD, "quiet": _QUIET_TENANT_LOAD},
-        data,
-        both,
-        callers_per_node=callers,
-    )
+    for part, offered in enumerate(_OFFERED, 1):
+        checks = UnevenChecks(data, part=part, quiet_share=_QUIET_TENANT_LOAD / offered)
+        yield Workload("overload", {"offered": offered}, data, checks, callers_per_node=_SATURATING_CALLERS)
 
 
 def _scale_out_workloads(size: int, callers: int) -> Iterator[Workload]:

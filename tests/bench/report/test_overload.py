@@ -54,11 +54,11 @@ def test_the_quiet_tenant_is_counted_apart():
     assert found.figures["quiet_answered"] == 0.75
 
 
-def test_no_check_is_repeated_and_one_in_41_is_the_quiet_tenants():
+def test_no_check_is_repeated_and_the_quiet_tenant_sends_a_twentieth_of_the_capacity():
     workloads = choose_workloads(BenchOptions(overload=True, tuples=(10_000,)))
-    checks = [check for each in workloads for check in islice(each.source.operations(0, 1), 2_050)]
-    assert len(set(checks)) == 6 * 2_050
-    assert 30 < sum(check.tenant for check in checks) < 70
+    checks = {each.offered: list(islice(each.source.operations(0, 1), 2_000)) for each in workloads}
+    assert len(set().union(*checks.values())) == 5 * 2_000
+    assert all(60 < offered * sum(check.tenant for check in each) < 140 for offered, each in checks.items())
 
 
 @pytest.mark.parametrize(

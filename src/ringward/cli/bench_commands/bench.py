@@ -30,7 +30,7 @@ Examples:
   ringward bench -w never-seen --p99 30                   the most new checks a second with a p99 under 30 ms
   ringward bench --curve --permify ~/go/bin/permify       latency against load, with a distant database
   ringward bench --scale-out                              three and six nodes, with and without a ring
-  ringward bench --overload --check                       up to three times the capacity, with deadlines
+  ringward bench --overload --check                       up to four times the capacity, with deadlines
   ringward bench --company --check                        folders shared with 20 000 people, and lists in pages
   ringward bench --writes --permify ~/go/bin/permify      writes to a distant database with a standby
   ringward bench --writes --database-delay 0 -w import    an import into a local database
