@@ -26,8 +26,13 @@ pub struct Answer {
 impl Answer {
     /// A call that failed before there was a message: a head that says so, and no body.
     pub fn failed(status: &Status) -> Response<Self> {
+        Self::failed_with(status.trailers())
+    }
+
+    /// The same for a status that is encoded already.
+    pub fn failed_with(trailers: HeaderMap) -> Response<Self> {
         let mut response = with_head(Self::default());
-        response.headers_mut().extend(status.trailers());
+        response.headers_mut().extend(trailers);
         response
     }
 

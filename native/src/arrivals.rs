@@ -12,11 +12,14 @@ use http::HeaderMap;
 use pyo3::Py;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
+use tokio::time::Instant;
 
 use crate::burst::{self, Bursts};
 use crate::call::Call;
+use crate::counted::Counted;
 use crate::framing::Status;
 use crate::known::KnownAnswers;
+use crate::turnstiles::Turnstiles;
 use crate::unsent::RoomSignal;
 
 /// Something that happened to a call. It begins with its first message, or without one if its request has none.
@@ -45,6 +48,8 @@ pub struct Arrivals {
     is_held: AtomicBool,
     /// Answers to requests that came before, by the number of their method.
     pub known: RwLock<HashMap<usize, Py<KnownAnswers>>>,
+    /// What refuses calls under overload, likewise.
+    pub turnstiles: RwLock<HashMap<usize, Py<Turnstiles>>>,
     is_filled: Notify,
     bell: UnixStream,
     heard: UnixStream,
@@ -69,6 +74,7 @@ impl Arrivals {
             queue: Mutex::default(),
             is_held: AtomicBool::new(false),
             known: RwLock::default(),
+            turnstiles: RwLock::default(),
             is_filled: Notify::new(),
             bell,
             heard,
@@ -78,6 +84,19 @@ impl Arrivals {
     /// What becomes readable when there is something.
     pub fn fd(&self) -> RawFd {
         self.heard.as_raw_fd()
+    }
+
+    /// Let a call with one message pass the turnstiles of its method; see `Turnstiles::pass`.
+    pub fn pass_turnstiles(
+        &self,
+        method: usize,
+        headers: &HeaderMap,
+        message: &Bytes,
+        deadline: Option<Instant>,
+    ) -> Result<Option<Counted>, HeaderMap> {
+        let turnstiles = self.turnstiles.read().expect("nothing panics holding it");
+        let Some(turnstiles) = turnstiles.get(&method) else { return Ok(None) };
+        turnstiles.get().pass(headers, message, deadline, || self.is_known(method, message))
     }
 
     /// Add an event. Only the first after the queue was emptied wakes the event loop: see `wake_loop`.
@@ -158,8 +177,12 @@ impl Arrivals {
 
     fn has_answer(&self, event: &Event) -> bool {
         let Event::Began(call, Some(message)) = event else { return false };
+        self.is_known(call.method, message)
+    }
+
+    fn is_known(&self, method: usize, message: &[u8]) -> bool {
         let known = self.known.read().expect("nothing panics holding it");
-        known.get(&call.method).is_some_and(|answers| answers.get().has(message))
+        known.get(&method).is_some_and(|answers| answers.get().has(message))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

@@ -39,6 +39,8 @@ pub struct Call {
     pub peer: String,
     pub deadline: Option<Instant>,
     pub arrived: Instant,
+    /// It took one of the last streams of its connection, so further calls may wait at the client.
+    pub fills_connection: bool,
     replies: Mutex<Waiting>,
     unsent: Arc<Unsent>,
     /// `OVER` and `TAKEN`.
@@ -81,6 +83,7 @@ impl Call {
             peer,
             deadline,
             arrived: Instant::now(),
+            fills_connection: false,
             replies: Mutex::default(),
             unsent: Arc::new(unsent),
             state: AtomicU8::new(0),

@@ -78,15 +78,15 @@ impl KnownAnswers {
         generations.put(Bytes::copy_from_slice(request), Arc::new(known));
         Ok(())
     }
-}
 
-impl KnownAnswers {
     /// True if there is an answer to these bytes, right or not.
     pub fn has(&self, request: &[u8]) -> bool {
         let generations = self.generations.lock().expect("nothing panics holding it");
         generations.recent.contains_key(request) || generations.older.contains_key(request)
     }
+}
 
+impl KnownAnswers {
     fn get(&self, request: &[u8]) -> Option<Arc<Known>> {
         self.generations.lock().expect("nothing panics holding it").get(request)
     }
@@ -135,8 +135,8 @@ impl KnownCalls {
         self.waiting().iter().map(|each| each.call.headers.get(name).map(text_of)).collect()
     }
 
-    fn has(&self, call_id: u64) -> bool {
-        self.waiting().iter().any(|each| each.call.id == call_id)
+    fn position_of(&self, call_id: u64) -> Option<usize> {
+        self.waiting().iter().position(|each| each.call.id == call_id)
     }
 
     fn reply(&self, py: Python<'_>, state: &Bound<'_, PyAny>) -> Vec<Py<PyAny>> {

@@ -6,6 +6,7 @@ use tokio::task::AbortHandle;
 
 use crate::arrivals::{Arrivals, Event};
 use crate::call::{Call, OVER, TAKEN};
+use crate::counted::Counted;
 use crate::refusals::{Reason, Refusals};
 
 /// Held by whatever answers a call in the transport. Dropped before the end, it tells the event loop that the client
@@ -15,11 +16,13 @@ pub struct Lease {
     pub arrivals: Arc<Arrivals>,
     refusals: Arc<Refusals>,
     beside: Vec<AbortHandle>,
+    /// Among the calls of its connection.
+    _counted: Counted,
 }
 
 impl Lease {
-    pub fn new(call: Arc<Call>, arrivals: Arc<Arrivals>, refusals: Arc<Refusals>) -> Self {
-        Self { call, arrivals, refusals, beside: Vec::new() }
+    pub fn new(call: Arc<Call>, arrivals: Arc<Arrivals>, refusals: Arc<Refusals>, counted: Counted) -> Self {
+        Self { call, arrivals, refusals, beside: Vec::new(), _counted: counted }
     }
 
     /// Have a task end with the call.
@@ -42,9 +45,10 @@ impl Drop for Lease {
         let before = self.call.end();
         if before & OVER == 0 {
             if before & TAKEN == 0 {
-                self.refusals.count(Reason::NotBegun);
+                self.refusals.count(Reason::NotBegun); // the event loop finds it over when it takes it
+            } else {
+                self.arrivals.push(Event::Gone(self.call.id));
             }
-            self.arrivals.push(Event::Gone(self.call.id));
         }
         self.call.drop_replies();
     }

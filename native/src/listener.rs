@@ -24,8 +24,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::client_stream::ClientStream;
+use crate::counted::CallCount;
 use crate::refusals::Reason;
-use crate::service::Service;
+use crate::service::{Origin, Service};
 
 /// Within which a client must have said what it speaks: TLS, then HTTP/2's preface.
 const GREETING_TIME: Duration = Duration::from_secs(10);
@@ -93,6 +94,7 @@ pub async fn listen(
                         peer,
                         http: http.clone(),
                         service: service.clone(),
+                        max_calls: holding.calls_per_connection as usize,
                         age: holding.one_age(),
                         age_grace: holding.age_grace,
                         phase: phase.clone(),
@@ -185,6 +187,7 @@ struct Connection {
     peer: SocketAddr,
     http: http2::Builder<TokioExecutor>,
     service: Arc<Service>,
+    max_calls: usize,
     age: Duration,
     age_grace: Duration,
     phase: watch::Receiver<Phase>,
@@ -221,17 +224,15 @@ impl Connection {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let Self { peer, http, service, age, age_grace, mut phase, .. } = self;
+        let Self { peer, http, service, max_calls, age, age_grace, mut phase, .. } = self;
         let greeted = Arc::new(AtomicBool::new(false));
         let stream = ClientStream::new(stream, greeted.clone());
-        let peer: Arc<str> = peer.to_string().into();
         let memory = service.connection_memory();
-        let answer = {
-            let memory = memory.clone();
-            move |request: Request<Incoming>| {
-                let (service, peer, memory) = (service.clone(), peer.clone(), memory.clone());
-                async move { Ok::<_, Infallible>(service.answer(request, &peer, &memory).await) }
-            }
+        let calls = CallCount::default();
+        let origin = Arc::new(Origin { peer: peer.to_string(), memory: memory.clone(), calls, max_calls });
+        let answer = move |request: Request<Incoming>| {
+            let (service, origin) = (service.clone(), origin.clone());
+            async move { Ok::<_, Infallible>(service.answer(request, &origin).await) }
         };
         let mut connection = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service_fn(answer)));
         let mut silence = std::pin::pin!(sleep(GREETING_TIME));

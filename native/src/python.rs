@@ -24,6 +24,7 @@ use crate::replies::Replies;
 use crate::service::{Method, Service, Takes};
 use crate::threads::Threads;
 use crate::tls;
+use crate::turnstiles::{Turnstile, Turnstiles};
 use crate::unsent::Unsent;
 
 const BEGAN: u8 = 0;
@@ -254,6 +255,10 @@ impl Transport {
         self.0.arrivals.known.write().expect("nothing panics holding it").insert(method, answers);
     }
 
+    fn use_turnstiles(&self, method: usize, turnstiles: Py<Turnstiles>) {
+        self.0.arrivals.turnstiles.write().expect("nothing panics holding it").insert(method, turnstiles);
+    }
+
     fn fileno(&self) -> i32 {
         self.0.arrivals.fd()
     }
@@ -377,6 +382,8 @@ fn ringward_native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<CallerTls>()?;
     module.add_class::<KnownAnswers>()?;
     module.add_class::<KnownCalls>()?;
+    module.add_class::<Turnstile>()?;
+    module.add_class::<Turnstiles>()?;
     let numbers = [
         ("ONE", ONE),
         ("STREAM_FROM_FIRST", STREAM_FROM_FIRST),

@@ -52,6 +52,11 @@ impl PyCall {
         self.call.arrived.elapsed().as_secs_f64()
     }
 
+    #[getter]
+    fn fills_connection(&self) -> bool {
+        self.call.fills_connection
+    }
+
     fn reply(&self, message: &[u8]) -> PyResult<()> {
         self.say(Reply::Only(self.call.message(framed(bounded(message)?))));
         Ok(())

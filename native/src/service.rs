@@ -17,6 +17,7 @@ use crate::answer::Answer;
 use crate::arrivals::{Arrivals, Event};
 use crate::budget::{Budget, ConnectionMemory, RequestMemory};
 use crate::call::{Call, Reply};
+use crate::counted::{CallCount, Counted};
 use crate::framing::{Encoding, Status, Unframer, code, quoted, timeout_of};
 use crate::lease::Lease;
 use crate::refusals::{Reason, Refusals};
@@ -49,6 +50,29 @@ pub struct Method {
     pub max_message_bytes: usize,
 }
 
+/// What the calls of a connection share.
+pub struct Origin {
+    pub peer: String,
+    pub memory: Arc<ConnectionMemory>,
+    pub calls: CallCount,
+    pub max_calls: usize,
+}
+
+impl Origin {
+    /// True if nearly all streams are in use. The client learns of each free one a little later.
+    fn is_full(&self) -> bool {
+        self.calls.get() >= self.max_calls - self.max_calls / 32
+    }
+}
+
+/// What becomes of a valid call.
+enum Begun {
+    /// The event loop has heard of it.
+    Handed(Lease, Option<Counted>),
+    /// It was refused at a turnstile, and gets these trailers.
+    Shed(HeaderMap),
+}
+
 /// What every connection serves.
 pub struct Service {
     /// By path, `/package.Service/Method`.
@@ -78,12 +102,7 @@ impl Service {
         Arc::new(ConnectionMemory::new(self.budget.clone()))
     }
 
-    pub async fn answer(
-        &self,
-        request: Request<Incoming>,
-        peer: &str,
-        memory: &Arc<ConnectionMemory>,
-    ) -> Response<Answer> {
+    pub async fn answer(&self, request: Request<Incoming>, origin: &Origin) -> Response<Answer> {
         if request.method() != http::Method::POST {
             return self.refused(request, StatusCode::METHOD_NOT_ALLOWED).await;
         }
@@ -91,8 +110,11 @@ impl Service {
         if !content_type.starts_with(b"application/grpc") {
             return self.refused(request, StatusCode::UNSUPPORTED_MEDIA_TYPE).await;
         }
-        match self.begun(request, peer, memory).await {
-            Ok(lease) => Self::replied(lease).await.unwrap_or_else(|status| Answer::failed(&status)),
+        match self.begun(request, origin).await {
+            Ok(Begun::Handed(lease, _passage)) => {
+                Self::replied(lease).await.unwrap_or_else(|status| Answer::failed(&status))
+            }
+            Ok(Begun::Shed(trailers)) => Answer::failed_with(trailers),
             Err(status) => {
                 self.refusals.count_status(&status);
                 Answer::failed(&status)
@@ -109,13 +131,8 @@ impl Service {
         Answer::refused(status)
     }
 
-    /// A call the event loop has heard of, or the status that refuses it.
-    async fn begun(
-        &self,
-        request: Request<Incoming>,
-        peer: &str,
-        memory: &Arc<ConnectionMemory>,
-    ) -> Result<Lease, Status> {
+    /// Read a call and hand it to the event loop. Fails with the status that refuses an invalid one.
+    async fn begun(&self, request: Request<Incoming>, origin: &Origin) -> Result<Begun, Status> {
         let (head, body) = request.into_parts();
         let Some(&method) = self.methods.get(head.uri.path()) else {
             return Err(Status::new(code::UNIMPLEMENTED, "Method not found!"));
@@ -128,18 +145,24 @@ impl Service {
             let text = format!("Received metadata larger than max ({header_bytes} vs. {})", self.max_metadata_bytes);
             return Err(Status::new(code::RESOURCE_EXHAUSTED, text));
         }
-        let mut messages = Messages::counted(body, unframer, memory.clone(), CALL_BYTES + header_bytes)?;
-        let lease = |request: Option<RequestMemory>| {
-            let unsent = Unsent::new(number, memory.clone(), self.arrivals.clone());
-            let call = Call::new(number, method.number, head.headers, peer.to_owned(), deadline, unsent, request);
-            Lease::new(Arc::new(call), self.arrivals.clone(), self.refusals.clone())
+        let mut messages = Messages::counted(body, unframer, origin.memory.clone(), CALL_BYTES + header_bytes)?;
+        let lease = |headers: HeaderMap, request: Option<RequestMemory>| {
+            let unsent = Unsent::new(number, origin.memory.clone(), self.arrivals.clone());
+            let counted = origin.calls.add();
+            let mut call = Call::new(number, method.number, headers, origin.peer.clone(), deadline, unsent, request);
+            call.fills_connection = origin.is_full();
+            Lease::new(Arc::new(call), self.arrivals.clone(), self.refusals.clone(), counted)
         };
         match method.takes {
             Takes::One => {
                 let message = in_time(deadline, messages.only()).await?;
-                let lease = lease(messages.memory);
+                let passage = match self.arrivals.pass_turnstiles(method.number, &head.headers, &message, deadline) {
+                    Ok(passage) => passage,
+                    Err(trailers) => return Ok(Begun::Shed(trailers)),
+                };
+                let lease = lease(head.headers, messages.memory);
                 self.arrivals.push(Event::Began(lease.call.clone(), Some(message)));
-                Ok(lease)
+                Ok(Begun::Handed(lease, passage))
             }
             Takes::StreamFromFirst | Takes::Stream => {
                 let mut first = None;
@@ -149,13 +172,13 @@ impl Service {
                     first = in_time(deadline, messages.next()).await?;
                     is_all = first.is_none();
                 }
-                let mut lease = lease(messages.hand_over());
+                let mut lease = lease(head.headers, messages.hand_over());
                 self.arrivals.push(Event::Began(lease.call.clone(), first));
                 if !is_all {
                     let reading = read_messages(messages, lease.call.clone(), self.arrivals.clone());
                     lease.keep(tokio::spawn(reading).abort_handle());
                 }
-                Ok(lease)
+                Ok(Begun::Handed(lease, None))
             }
         }
     }

@@ -64,6 +64,10 @@ class Call:
     def time_left_s(self) -> float | None:
         """Return the seconds until the client's deadline, at least 0; None if it has none."""
 
+    @property
+    def fills_connection(self) -> bool:
+        """Whether it took one of the last streams of its connection, so that further calls may wait at the client."""
+
     def waited_s(self) -> float:
         """Return the seconds since the request arrived."""
 
@@ -168,6 +172,9 @@ class KnownAnswers:
             mark: What ``KnownCalls.reply`` returns for this response.
         """
 
+    def has(self, request: bytes) -> bool:
+        """Return whether a response to this request is cached, whether or not it is still valid."""
+
 @final
 class KnownCalls:
     """Calls of one method and tenant that arrived together, and whose responses are in ``KnownAnswers``."""
@@ -189,8 +196,8 @@ class KnownCalls:
     def header_of_each(self, name: str) -> list[str | None]:
         """Return any header of each waiting call, in their order."""
 
-    def has(self, call_id: int) -> bool:
-        """Return whether a call waits here."""
+    def position_of(self, call_id: int) -> int | None:
+        """Return the position of a call, or None if it does not wait here."""
 
     def reply(self, state: object) -> list[Any]:
         """Answer the calls whose responses are valid in this state, compared by identity, and return their marks."""
@@ -200,6 +207,33 @@ class KnownCalls:
 
     def take(self, positions: Sequence[int] | None = None) -> list[tuple[Call, bytes]]:
         """Remove and return the waiting calls with their messages: all, or those at some ascending positions."""
+
+@final
+class Turnstile:
+    """A limit on calls in progress, which the transport's thread enforces. The arguments are those of ``Call.fail``."""
+
+    def __init__(self, code: int, message: str, details: bytes, pushback_ms: int | None) -> None: ...
+    def allow(self, calls: int) -> None:
+        """Set the limit, which is 0 at first. Only calls that have passed this turnstile count."""
+
+@final
+class Turnstiles:
+    """The turnstiles of one method, by the kind of call.
+
+    A *kind* is the tenant in the request's first field, the ``authorization`` header, and whether the call has less
+    than ``tight_below_s`` left. Several kinds may share a turnstile.
+    """
+
+    def __init__(self, tight_below_s: float) -> None: ...
+    def put(self, kind: tuple[str, bytes | None, bool], turnstile: Turnstile, spares_known: bool) -> int:
+        """Set the turnstile of a kind, and return how many of its calls were refused since the last ``put``.
+
+        Args:
+            spares_known: Whether calls whose responses are in ``KnownAnswers`` bypass it.
+        """
+
+    def remove(self, kind: tuple[str, bytes | None, bool]) -> int:
+        """Remove the turnstile of a kind, and return what ``put`` would."""
 
 @final
 class Transport:
@@ -225,6 +259,9 @@ class Transport:
 
     def use_known(self, method: int, answers: KnownAnswers) -> None:
         """Deliver the calls of a method as ``KnownCalls`` if their responses are cached."""
+
+    def use_turnstiles(self, method: int, turnstiles: Turnstiles) -> None:
+        """Refuse the calls of a unary method that exceed the limit of their turnstile, without any event."""
 
     def fileno(self) -> int:
         """Return a descriptor that is readable when there are events to drain."""

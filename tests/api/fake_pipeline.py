@@ -40,6 +40,7 @@ from tests.support.rest import check_by
 CHECK = "/base.v1.Permission/Check"
 KEY = "a-key-for-batches"
 OK, INVALID, DEADLINE, NOT_FOUND, EXHAUSTED, INTERNAL, UNAVAILABLE, UNAUTHENTICATED = 0, 3, 4, 5, 8, 13, 14, 16
+LAST_STREAM = 99_999
 NO_LIMITS = LimitSettings(calls_per_s=0)
 
 call_number: ContextVar[int] = ContextVar("call_number", default=0)
@@ -153,6 +154,10 @@ class Counter(Onlooker):
     def answered_together(self, calls: int, _taken_s: float, _by_tenant: object) -> None:
         self.codes += ["OK"] * calls
 
+    def failed_together(self, calls: int, code: str, _taken_s: float) -> None:
+        self.begun += calls
+        self.codes += [code] * calls
+
 
 @asynccontextmanager
 async def serving(
@@ -176,6 +181,20 @@ async def serving(
             yield wire, onlooker, admission
     finally:
         await host.stop(0)
+
+
+@asynccontextmanager
+async def stalled(transport: Any, wire: Wire) -> AsyncIterator[None]:
+    """Keep the calls that are sent meanwhile from the event loop, which then finds them all at once."""
+    loop = asyncio.get_running_loop()
+    loop.remove_reader(transport._native.fileno())
+    try:
+        yield
+        # The transport's thread answers this by itself, after it has taken the earlier calls.
+        await wire.send(http2.call(LAST_STREAM, "/no/Method", b""))
+        await wire.answer(LAST_STREAM)
+    finally:
+        loop.add_reader(transport._native.fileno(), transport._drain)
 
 
 def message_of(kind: str, *, tenant: str = "t1", entity: int = 1) -> pb.PermissionCheckRequest:

@@ -7,9 +7,8 @@ native transport and on grpcio.
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
-from contextvars import Context
 from dataclasses import replace
 from functools import partial
 
@@ -24,7 +23,8 @@ from ringward.api.ignored_input import warn_of_headers
 from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigin, tenant_in
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
-from ringward.api.limits.time_limits import TimeLimits, known_timeout_s
+from ringward.api.limits.time_limits import TimeLimits
+from ringward.api.observation.abandoned_calls import AbandonedCalls, NoteUnread
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
@@ -51,7 +51,6 @@ MAX_WAITING_STREAMS = 10_000
 
 _METADATA_BYTES = 32 * 1024  # tokens of issuers that list a caller's groups are longer than gRPC's 8 KiB
 _CONNECTIONS = 20_000
-_NoteUnread = Callable[[ServerCall, bytes], None]
 
 _PING_S = 60.0  # keepalive pings free the streams of a vanished client in a minute; TCP would take two hours
 _PONG_S = 20.0
@@ -133,7 +132,7 @@ class GrpcHost:
             if isinstance(endpoint, StreamEndpoint):
                 handle = _streaming(endpoint, self._context.admission)
                 method = Method(name, self._observed(name, handle), MethodKind.SERVER_STREAMING)
-                yield replace(method, abandoned=self._observer_of_abandoned(name))
+                yield replace(method, abandoned=self._abandoned_calls(name))
             else:
                 yield self._unary_method(endpoint)
         health = HealthService(self._context.health.is_serving, self._context.names)
@@ -155,14 +154,14 @@ class GrpcHost:
         observation = self._context.observation
         if not isinstance(endpoint.handler, CheckHandler):
             handler = UnaryHandler(endpoint, admission, observation)
-            return Method(name, handler.handle, abandoned=self._observer_of_abandoned(name))
+            return Method(name, handler.handle, abandoned=self._abandoned_calls(name))
         route = CheckRoute(name, endpoint.handler, admission, observation.records_of(EdgeTransport.GRPC, name))
         note_unread = partial(note_unread_message, route, endpoint.reader) if endpoint.handler.slow else None
         return Method(
             name,
             UnaryHandler(endpoint, admission, observation, note_unread=note_unread).handle,
             batched=partial(GrpcChecks, route, endpoint.reader),
-            abandoned=self._observer_of_abandoned(name, note_unread),
+            abandoned=AbandonedCalls(route.records, note_unread),
         )
 
     def _health_or_reflection_method(self, name: str, handle: Handle, kind: MethodKind) -> Method:
@@ -200,23 +199,8 @@ class GrpcHost:
 
         return handle_observed
 
-    def _observer_of_abandoned(self, name: str, note_unread: _NoteUnread | None = None) -> Callable[[ServerCall], None]:
-        """Return a function that records a call whose caller gave up before the node began it."""
-        observe = self._context.observation.of(EdgeTransport.GRPC, name)
-
-        def record_wait(call: ServerCall) -> None:
-            timeout_s = known_timeout_s(call.header("grpc-timeout"))
-            # The node is late, so the caller may have stopped waiting long ago.
-            waited_s = min(call.waited_s(), timeout_s)
-            record = observe(call)
-            record.timeout_s = timeout_s
-            record.began_s -= waited_s
-            record.add_wait("queue", waited_s)
-            if note_unread is not None:
-                record.read_checks = partial(note_unread, call, call.take_message() or b"")
-            record.end("CANCELLED")
-
-        return lambda call: Context().run(record_wait, call)
+    def _abandoned_calls(self, name: str) -> AbandonedCalls:
+        return AbandonedCalls(self._context.observation.records_of(EdgeTransport.GRPC, name))
 
 
 class UnaryHandler:
@@ -232,7 +216,7 @@ class UnaryHandler:
         admission: AdmissionControl,
         observation: Observation,
         *,
-        note_unread: _NoteUnread | None = None,
+        note_unread: NoteUnread | None = None,
     ) -> None:
         self._note_unread = note_unread
         self._rpc = endpoint.rpc.name

@@ -31,6 +31,9 @@ CHECK_SLICE_S = 0.001
 BEGINNING_S = 0.005
 """How long the native transport admits and parses checks before it yields."""
 
+MANY_CHECKS = 128
+"""With more in progress, the transport yields after ``CHECK_SLICE_S``, or a flood would leave no time for answers."""
+
 BATCH_S = 0.01
 """How long a batch of checks runs before the rest goes into backlogs, and the next head read begins."""
 

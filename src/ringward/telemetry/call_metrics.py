@@ -86,6 +86,12 @@ class RpcCalls:
             counts.calls += its_calls
             counts.time_s += its_calls * taken_s
 
+    def failed_together(self, calls: int, code: str, taken_s: float) -> None:
+        """Count calls that have begun and failed like the current call."""
+        self._begun += calls
+        self.durations_s.observe(taken_s, calls)
+        self._count_error(current_call().tenant, code, None, taken_s, calls=calls)
+
     def _write_ended(self, code: str, error: Exception | None, taken_s: float) -> None:
         if code == _OK:
             self._outcomes.note_successful_write()
@@ -107,12 +113,13 @@ class RpcCalls:
             if span is not None:
                 self.durations_s.add_exemplar(Exemplar(span.trace_id, taken_s, time.time()))
 
-    def _count_error(self, tenant: str, code: str, error: Exception | None, taken_s: float) -> None:
-        self._failures[code] = self._failures.get(code, 0) + 1
-        outcome = self._outcomes.add(self._rpc, code, error, taken_s)
+    def _count_error(self, tenant: str, code: str, error: Exception | None, taken_s: float, *, calls: int = 1) -> None:
+        self._failures[code] = self._failures.get(code, 0) + calls
+        outcome = self._outcomes.add(self._rpc, code, error, taken_s, calls=calls)
         # The call may have ended before its tenant was validated.
         if code not in _NOT_OF_A_TENANT and is_tenant_pattern(tenant):
-            self._tenants.counts_of(tenant).add(1, outcome != "ok", taken_s if self._is_timed else 0.0)
+            errors = 0 if outcome == "ok" else calls
+            self._tenants.counts_of(tenant).add(calls, errors, calls * taken_s if self._is_timed else 0.0)
 
 
 class BulkCounts:

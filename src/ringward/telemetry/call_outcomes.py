@@ -178,19 +178,19 @@ class OutcomeLog:
         self.unacknowledged_commits: Callable[[], int] = lambda: 0
         self.attributed_waits_s: Callable[[float], Mapping[Phase, float]] = lambda _: current_call().waits_s()
 
-    def add(self, rpc: str, code: str, error: Exception | None, taken_s: float) -> CallOutcome:
-        """Count the current call, or an item of it, and return its outcome; see ``outcome_of``."""
+    def add(self, rpc: str, code: str, error: Exception | None, taken_s: float, *, calls: int = 1) -> CallOutcome:
+        """Count the current call, an item of it, or calls like it, and return its outcome; see ``outcome_of``."""
         kind = kind_of(rpc)
         do_commits_hang = kind == "write" and _is_given_up(code, error) and self.unacknowledged_commits() > 0
         outcome = outcome_of(rpc, code, error, taken_s, do_commits_hang=do_commits_hang)
         if kind is None:
             return outcome
-        self.counts[kind, outcome] += 1
+        self.counts[kind, outcome] += calls
         if outcome in ("failed", "refused"):
             cause = HANGING_COMMITS if do_commits_hang else self._cause_of(code, error, taken_s)[:_MAX_CAUSE_CHARACTERS]
             self.latest[kind, outcome] = LatestOutcome(time.monotonic(), cause)
         elif (kind, outcome) == ("check", "invalid") and taken_s > SLOW_S:
-            self.slow_invalid_checks += 1
+            self.slow_invalid_checks += calls
         return outcome
 
     def note_successful_write(self) -> None:

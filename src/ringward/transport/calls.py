@@ -7,7 +7,7 @@ A ``Transport`` listens for calls and makes them. ``transport/native.py`` does s
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from enum import Enum
@@ -157,13 +157,20 @@ class BatchHandler(Protocol):
 
     Attributes:
         answers: The remembered responses to requests that may be repeated; None if nothing is remembered.
+        turnstiles: The limits by which the transport refuses calls itself.
     """
 
     @property
     def answers(self) -> native.KnownAnswers | None: ...  # noqa: D102
 
+    @property
+    def turnstiles(self) -> native.Turnstiles: ...  # noqa: D102
+
     def handle(self, call: native.Call, message: bytes) -> None:
         """Begin a call."""
+
+    def queue_of(self, call: native.Call, message: bytes) -> Hashable:
+        """Return the key of the queue in which a call waits, if it cannot be begun at once."""
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
         """Begin all calls of one iteration of the event loop for which ``answers`` has a response."""

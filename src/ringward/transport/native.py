@@ -3,7 +3,7 @@
 The thread queues events and makes a descriptor readable, and the loop then drains the whole queue. All listeners and
 clients of a node share one transport, so that its thread and the loop wake up less often, for more events each time.
 
-In each iteration of the loop, checks are begun for only a few milliseconds. The rest wait in one queue for each tenant.
+In each iteration of the loop, checks are begun for only a few milliseconds. The rest wait in queues that take turns.
 So health checks, writes, the frames of peers and the checks of other tenants overtake a flood of checks.
 
 A *known* call repeats a request whose response is remembered (``BatchHandler.answers``). Such calls arrive in groups.
@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Hashable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from time import perf_counter
@@ -41,6 +41,8 @@ _REQUEST_KINDS = {
     MethodKind.BIDI_STREAMING: native.STREAM,
     MethodKind.BIDI_FROM_FIRST: native.STREAM_FROM_FIRST,
 }
+
+_Begin = Callable[[native.Call, bytes], None]
 
 
 class _Served(NamedTuple):
@@ -71,6 +73,9 @@ class CallGroup(Protocol):
     def split(self) -> None:
         """Replace the group with a ``TasklessCall`` for each call that still waits."""
 
+    def release(self, calls: native.KnownCalls, position: int) -> None:
+        """Do so for one call of one of the parts, and for as few others as possible."""
+
 
 class NativeTransport:
     """Implements ``Transport``.
@@ -90,8 +95,8 @@ class NativeTransport:
         self._replies: list[tuple[native.Call, bytes]] = []
         self._methods: list[_Served] = []
         self._batched: dict[int, BatchHandler] = {}
-        self._queued: dict[int, tuple[native.Call, bytes]] = {}
-        self._queued_by_tenant: OrderedDict[bytes, deque[int]] = OrderedDict()
+        self._queued: dict[int, tuple[native.Call, bytes, _Begin]] = {}
+        self._queues: OrderedDict[Hashable, deque[int]] = OrderedDict()
         self._served: dict[int, NativeCall] = {}
         self.taskless: dict[int, TasklessCall] = {}
         self.groups: set[CallGroup] = set()
@@ -111,6 +116,7 @@ class NativeTransport:
         for number, method in zip(numbers, methods, strict=True):
             if method.batched is not None:
                 handler = self._batched[number] = method.batched(self)
+                self._native.use_turnstiles(number, handler.turnstiles)
                 if handler.answers is not None:
                     self._native.use_known(number, handler.answers)
         described = [
@@ -169,9 +175,30 @@ class NativeTransport:
         served = self._served[call.id] = NativeCall(call, message, is_stream=receives_stream)
         served.task = asyncio.get_running_loop().create_task(self._handle(served, handle, streams=sends_stream))
 
+    def begin_later(self, call: native.Call, message: bytes, handle: _Begin) -> None:
+        """Pass a call to ``handle`` in a later iteration of the event loop, when its queue has its turn."""
+        if not self._queues:
+            asyncio.get_running_loop().call_soon(self._begin_some)
+        self._queued[call.id] = call, message, handle
+        self._queues.setdefault(self._batched[call.method].queue_of(call, message), deque()).append(call.id)
+
+    def queued_behind(self, call: native.Call, message: bytes) -> int:
+        """Return how many calls wait in the queue of a call that is being begun."""
+        if not self._queued:
+            return 0
+        return len(self._queues.get(self._batched[call.method].queue_of(call, message), ()))
+
     def known_answers(self, alike: Sequence[str], limit: int) -> native.KnownAnswers:
         """Create a store for responses that may be resent; see ``native.KnownAnswers``."""
         return native.KnownAnswers(alike, limit)
+
+    def turnstiles(self, tight_below_s: float) -> native.Turnstiles:
+        """Create an empty table of turnstiles; see ``native.Turnstiles``."""
+        return native.Turnstiles(tight_below_s)
+
+    def turnstile(self, code: StatusCode, text: str, *, details: bytes, pushback_ms: int | None) -> native.Turnstile:
+        """Create a turnstile that refuses calls with this status."""
+        return native.Turnstile(code.value[0], text, details, pushback_ms)
 
     def reply_soon(self, call: native.Call, response: bytes) -> None:
         """End a unary call with its response, after this iteration of the event loop.
@@ -222,7 +249,7 @@ class NativeTransport:
             if group.parts[0].method in methods:
                 group.split()
         calls: list[TasklessCall] = [*self._served.values(), *self.taskless.values()]
-        found = [*(call.native for call in calls), *(call for call, _ in self._queued.values())]
+        found = [*(call.native for call in calls), *(call for call, _, _ in self._queued.values())]
         return [call for call in found if call.method in methods]
 
     def _drain(self) -> None:
@@ -235,7 +262,7 @@ class NativeTransport:
         a listener.
         """
         known: dict[int, list[native.KnownCalls]] = {}
-        until_s = perf_counter() + turns.BEGINNING_S
+        until_s = perf_counter() + self._beginning_s()
         for kind, target, value in events:
             try:
                 if kind == native.KNOWN:
@@ -246,7 +273,7 @@ class NativeTransport:
                     self.start(target, value)
                 elif self._queued or perf_counter() > until_s:
                     # This iteration's time is used up, or earlier checks are still queued and must not be overtaken.
-                    self._begin_later(target, value)
+                    self.begin_later(target, value, batched.handle)
                 else:
                     batched.handle(target, value)
             except Exception:  # a bug in handling one call must not lose the events of the others
@@ -262,30 +289,26 @@ class NativeTransport:
                 for calls in arrived:
                     self._abort(calls)
 
-    def _begin_later(self, call: native.Call, message: bytes) -> None:
-        if not self._queued_by_tenant:
-            asyncio.get_running_loop().call_soon(self._begin_some)
-        # The tenant id is the first field: a byte for the tag, one for the length, and the text. ``sum`` reads the
-        # length byte, and gives 0 if the message is too short to have one.
-        tenant = message[: 2 + sum(message[1:2])]
-        self._queued[call.id] = call, message
-        self._queued_by_tenant.setdefault(tenant, deque()).append(call.id)
+    def _beginning_s(self) -> float:
+        return turns.BEGINNING_S if len(self.taskless) <= turns.MANY_CHECKS else turns.CHECK_SLICE_S
 
     def _begin_some(self) -> None:
-        """Begin queued calls, one of each tenant in turn, until this iteration's time is used up."""
-        tenants = self._queued_by_tenant
-        until_s = perf_counter() + turns.BEGINNING_S
-        while tenants:
-            tenant, ids = tenants.popitem(last=False)
+        """Begin queued calls, one of each queue in turn, until this iteration's time is used up."""
+        queues = self._queues
+        until_s = perf_counter() + self._beginning_s()
+        while queues:
+            key, ids = next(iter(queues.items()))
             if found := self._queued.pop(ids.popleft(), None):  # else it was cancelled
-                call, message = found
+                call, message, handle = found
                 try:
-                    self._batched[call.method].handle(call, message)
+                    handle(call, message)
                 except Exception:
                     self._abort(call)
             if ids:
-                tenants[tenant] = ids
-            if tenants and perf_counter() > until_s:
+                queues.move_to_end(key)
+            else:
+                del queues[key]
+            if queues and perf_counter() > until_s:
                 asyncio.get_running_loop().call_soon(self._begin_some)
                 return
 
@@ -362,14 +385,21 @@ class NativeTransport:
             served.task.add_done_callback(lambda _: self._served.pop(call_id, None))
             return
         if queued := self._queued.pop(call_id, None):
-            self._report_abandoned(*queued)
+            call, message, _ = queued
+            self._report_abandoned(call, message)
             return
-        # The call may be waiting in a group. Splitting that puts its calls into ``taskless``.
+        # The call may be waiting in a group. Releasing it from there puts it into ``taskless``.
         if call_id not in self.taskless:
-            for group in [group for group in self.groups if any(calls.has(call_id) for calls in group.parts)]:
-                group.split()
-        if call := self.taskless.pop(call_id, None):
-            call.cancel()
+            self._release_from_group(call_id)
+        if taskless := self.taskless.pop(call_id, None):
+            taskless.cancel()
+
+    def _release_from_group(self, call_id: int) -> None:
+        for group in self.groups:
+            for calls in group.parts:
+                if (position := calls.position_of(call_id)) is not None:
+                    group.release(calls, position)
+                    return
 
     def _report_abandoned(self, call: native.Call, message: bytes | None) -> None:
         if abandoned := self._methods[call.method].abandoned:

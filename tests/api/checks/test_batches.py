@@ -45,6 +45,7 @@ from tests.api.fake_pipeline import (
     has,
     message_of,
     serving,
+    stalled,
 )
 from tests.support import http2
 from tests.support.eventually import eventually
@@ -287,21 +288,54 @@ async def test_calls_that_wait_in_the_transport_and_in_backlogs_get_their_own_an
 
 
 @pytest.mark.usefixtures("short_slices")
-async def test_a_tenant_overtakes_the_burst_of_another_in_the_transport():
-    begun, transport = [], native_transport()
-    transport._batched[0] = SimpleNamespace(handle=lambda call, _: begun.append(call.id))
-    events = [
-        (native.BEGAN, SimpleNamespace(id=n, method=0), message_of("new", tenant=tenant, entity=n).SerializeToString())
-        for n, tenant in enumerate("aaaaab")
-    ]
-    transport._handle_events([*events, (native.GONE, 2, None)])
-    await transport.finished(range(1))
-    assert begun == [0, 5, 1, 3, 4]
+@pytest.mark.parametrize(("tenant", "headers"), [("t2", ()), ("t1", ((b"grpc-timeout", b"2900m"),))])
+async def test_another_flow_overtakes_a_burst_in_the_transport(monkeypatch, tenant, headers):
+    begun = []
+
+    def reply(_checks, call, _message):
+        begun.append(call.header("number"))
+        call.reply(b"")
+
+    monkeypatch.setattr(GrpcChecks, "handle", reply)
+    transport = native_transport()
+    async with serving(FakePipeline(), transport=transport) as (wire, _, _):
+        burst = [check(2 * n + 1, "new", (b"number", b"%d" % n)) for n in range(5)]
+        async with stalled(transport, wire):
+            await wire.send(*burst, check(11, "new", (b"number", b"5"), *headers, tenant=tenant), http2.reset(5))
+        await wire.answer(9)
+    assert begun == ["0", "5", "1", "3", "4"]
+
+
+async def test_a_flood_leaves_time_to_answer_the_calls_that_have_begun(monkeypatch):
+    monkeypatch.setattr("ringward.model.turns.BEGINNING_S", 3600)
+    monkeypatch.setattr("ringward.model.turns.CHECK_SLICE_S", 0)
+    pipeline, transport = FakePipeline(), native_transport()
+    async with serving(pipeline, transport=transport) as (wire, onlooker, _):
+        await wire.send(*(check(2 * n + 1, "hanging") for n in range(200)))
+        await eventually(lambda: has(len(pipeline.pending) == 200))
+        async with stalled(transport, wire):
+            await wire.send(*(check(2 * n + 1, "new") for n in range(200, 700)))
+            begun_by_submission = []
+            pipeline.contexts = SimpleNamespace(append=lambda _: begun_by_submission.append(onlooker.begun))
+        await wire.answer(401)
+    assert begun_by_submission[0] < 250
+
+
+async def test_calls_that_expire_during_a_stall_are_all_counted_but_few_get_a_record():
+    transport, onlooker = native_transport(), Counter()
+    onlooker.began = Mock(wraps=onlooker.began)
+    async with serving(FakePipeline(), onlooker=onlooker, transport=transport) as (wire, _, _):
+        streams = range(1, 600, 2)
+        async with stalled(transport, wire):
+            await wire.send(*(check(stream, "new", (b"grpc-timeout", b"50m")) for stream in streams))
+            assert {(await wire.answer(stream)).code for stream in streams} == {DEADLINE}
+        await eventually(lambda: has(onlooker.codes == ["CANCELLED"] * 300))
+    assert (onlooker.begun, onlooker.began.call_count) == (300, 100)
 
 
 @pytest.mark.parametrize(("noted_s", "is_contended"), [(0, True), (3600, False)])
 async def test_a_call_that_waits_makes_the_node_busy(monkeypatch, noted_s, is_contended):
-    for module in ("checks.batches", "checks.batched_call", "limits.overload"):
+    for module in ("checks.batches", "checks.batched_call", "limits.overload", "limits.queue_limit"):
         monkeypatch.setattr(f"ringward.api.{module}.NOTED_WAIT_S", noted_s)
     async with serving(FakePipeline()) as (wire, _, admission):
         assert await ask(wire, "new", "stored") == [OK, OK]

@@ -90,6 +90,21 @@ async def test_client_cancellation_ends_only_its_own_call(pipeline: FakePipeline
     assert (onlooker.begun, onlooker.codes) == (3, ["OK", "CANCELLED", "OK"])
 
 
+async def test_the_others_are_still_resent_after_one_call_of_a_group_is_cancelled(pipeline: FakePipeline) -> None:
+    async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
+        await wire.send(check(1, "cached"))
+        await wire.answer(1)
+        pipeline.may_read.clear()
+        streams = range(3, 43, 2)
+        await wire.send(*(check(stream, "cached") for stream in streams))
+        await eventually(lambda: has(admission.calls.taken == 20))
+        await wire.send(http2.reset(3))
+        await eventually(lambda: has("CANCELLED" in onlooker.codes))
+        pipeline.may_read.set()
+        assert {count_of(await wire.answer(stream)) for stream in streams[1:]} == {1}
+    assert (len(pipeline.submitted), len(pipeline.resent), admission.calls.taken) == (1, 19, 0)
+
+
 async def test_shutdown_cancels_calls_waiting_for_resend(pipeline: FakePipeline) -> None:
     async with serving(pipeline, onlooker=Counter()) as (wire, onlooker, admission):
         await wire.send(check(1, "cached"))

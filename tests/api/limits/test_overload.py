@@ -31,27 +31,41 @@ CHECK = "/base.v1.Permission/Check"
 
 
 class Simulation:
-    """Answers ``CAPACITY`` calls a second, taking tenants in turn. ended: arrival, tenant, code, latency."""
+    """Answers ``capacity`` calls a second, taking tenants in turn. ended: arrival, tenant, code, latency.
+
+    All calls share one connection with ``streams``, and wait at the client for one. Admitting takes ``admission_s``.
+    """
 
     def __init__(self):
         self.control, self.now_s, self.call = OverloadControl(), 0.0, None
-        self.arrivals, self.queues, self.ended = [], defaultdict(deque), []
+        self.arrivals, self.queues, self.ended, self.timers = [], defaultdict(deque), [], deque()
+        self.capacity, self.streams, self.admission_s = CAPACITY, inf, 0.0
+        self.in_progress, self.admitted = 0, []
+
+    def call_later(self, delay_s, callback, **_):
+        self.timers.append((self.now_s + delay_s, callback))
 
     def offer(self, load, seconds, *, from_s=0, tenant="a", tenants=1, timeout_s=1.0):
-        for number in range(int(load * CAPACITY * seconds)):
+        for number in range(int(load * self.capacity * seconds)):
             name = tenant if tenants == 1 else str(number % tenants)
-            heapq.heappush(self.arrivals, (from_s + number / load / CAPACITY, name, timeout_s, 0))
+            heapq.heappush(self.arrivals, (from_s + number / load / self.capacity, name, timeout_s, 0))
 
     def callers(self, count, *, until_s, timeout_s):
         for _ in range(count):
             heapq.heappush(self.arrivals, (0, "a", timeout_s, until_s))
 
-    def run(self, *, pause_at_s=inf, read_per_s=inf):
+    def run(self, *, pause_at_s=inf, pause_s=0.9, read_per_s=inf):
         read = 0
         while self.arrivals or self.queues:
             if self.now_s >= pause_at_s:
-                self.now_s, pause_at_s = self.now_s + 0.9, inf
-            if self.arrivals and (not self.queues or max(self.arrivals[0][0], read / read_per_s) <= self.now_s):
+                self.now_s, pause_at_s = self.now_s + pause_s, inf
+            next_s = self.now_s if self.queues else max(self.now_s, self.arrivals[0][0])
+            may_arrive = self.arrivals and self.in_progress < self.streams
+            if self.timers and self.timers[0][0] <= next_s:
+                due_s, callback = self.timers.popleft()
+                self.now_s = max(self.now_s, due_s)
+                callback()
+            elif may_arrive and (not self.queues or max(self.arrivals[0][0], read / read_per_s) <= self.now_s):
                 read += 1
                 self._arrive(heapq.heappop(self.arrivals))
             else:
@@ -69,22 +83,31 @@ class Simulation:
     def _arrive(self, call):
         at_s, tenant, timeout_s, _ = call
         self.now_s = max(self.now_s, at_s)
-        if self.control.refuses(key := flow_key(tenant, CHECK, timeout_s)):
+        key = flow_key(tenant, CHECK, timeout_s)
+        if self.in_progress + 1 >= self.streams:
+            self.control.note_upstream(key, queued=0, fills_connection=True)
+        if self.control.refuses(key):
             self._end(call, "refused", pause_s=0.1)
         else:
-            self.queues[tenant].append((call, self.control.enter(key, at_s)))
+            # The node does not know how long a call has waited for a stream.
+            began_s = at_s if self.streams == inf else self.now_s
+            self.queues[tenant].append((call, self.control.enter(key, began_s), began_s))
+            self.admitted.append(at_s)
+            self.in_progress += 1
+            self.now_s += self.admission_s
 
-    def _serve(self, call, flow):
-        at_s, deadline_s, self.call = call[0], call[0] + call[2], CurrentCall()
-        self.call.add_wait("queue", self.now_s - at_s)
+    def _serve(self, call, flow, began_s):
+        self.in_progress -= 1
+        deadline_s, self.call = call[0] + call[2], CurrentCall()
+        self.call.add_wait("queue", self.now_s - began_s)
         if self.now_s > deadline_s:
             code = "late"
-        elif self.control.drops(flow, at_s, deadline_s):
+        elif self.control.drops(flow, began_s, began_s + call[2]):
             code = "refused"
         else:
-            self.now_s += 1 / CAPACITY
+            self.now_s += 1 / self.capacity - self.admission_s
             code = "ok" if self.now_s < deadline_s else "late"
-        self.control.leave(flow, at_s, deadline_s if code == "ok" else 0)
+        self.control.leave(flow, began_s, began_s + call[2] if code == "ok" else 0)
         self._end(call, code)
 
     def _end(self, call, code, pause_s=0.0):
@@ -98,6 +121,7 @@ def simulated(monkeypatch):
     node = Simulation()
     monkeypatch.setattr(overload, "perf_counter", lambda: node.now_s)
     monkeypatch.setattr(overload, "current_call", lambda: node.call)
+    monkeypatch.setattr(overload, "get_running_loop", lambda: node)
     return node
 
 
@@ -124,6 +148,40 @@ def test_the_limit_does_not_shrink_with_the_load_after_an_overload(simulated):
         simulated.offer(100, 0.0012, from_s=3 + 0.3 * number)  # 60 calls at once
     simulated.run()
     assert set(simulated.codes(from_s=4)) == {"ok"}
+
+
+@pytest.mark.parametrize("pause_s", [1.5, 5])
+def test_the_limit_outlasts_a_stall_of_the_event_loop(simulated, pause_s):
+    simulated.offer(2, 4 + pause_s)
+    simulated.run(pause_at_s=3, pause_s=pause_s)
+    assert sum(3 <= at_s < 3 + pause_s for at_s in simulated.admitted) < 0.25 * CAPACITY
+
+
+def test_a_steep_overload_is_refused_before_much_work_is_wasted(simulated):
+    simulated.admission_s = 0.12 / CAPACITY
+    simulated.offer(0.5, 1)
+    simulated.offer(8, 3, from_s=1)
+    simulated.run()
+    assert set(simulated.codes()) == {"ok", "refused"}
+    assert simulated.codes(from_s=1)["ok"] > 0.95 * 3 * CAPACITY
+
+
+@pytest.mark.parametrize("load", [2, 4])
+def test_no_call_expires_at_the_client_when_a_flood_would_take_all_streams_of_a_connection(simulated, load):
+    simulated.capacity, simulated.streams = 4_000, 512
+    simulated.offer(load, 2.5)
+    simulated.offer(0.05, 2.5, tenant="b")
+    simulated.run()
+    assert set(simulated.codes(tenant="b")) == {"ok"}
+    assert set(simulated.codes()) == {"ok", "refused"}
+    assert simulated.codes()["ok"] > 0.95 * 2.5 * 4_000
+
+
+def test_a_burst_that_fills_a_connection_is_not_refused(simulated):
+    simulated.capacity, simulated.streams = 4_000, 512
+    simulated.offer(100, 0.01, timeout_s=2.5)
+    simulated.run()
+    assert simulated.codes() == {"ok": 4_000}
 
 
 def test_the_tenant_that_floods_bears_the_refusals(simulated):

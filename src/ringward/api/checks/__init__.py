@@ -9,6 +9,7 @@ the code avoids function calls and allocations.
     batched_call.py   the steps of one call without a task, from admission to the reply
     check_handler.py  submits a request to the invoker, logs the decisions and encodes the response
     grpc_checks.py    connects the native gRPC transport, and *resends* the response to an identical request
+    turnstiles.py     has that transport refuse the excess calls of an overload
 
 ``api/rest/checks.py`` and ``api/rpc/peer_calls.py`` connect REST and forwarded checks. Start at batches.py.
 """

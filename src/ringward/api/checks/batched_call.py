@@ -31,7 +31,8 @@ from ringward.api.headers import (
     read_headers,
 )
 from ringward.api.limits.admission import AdmissionControl, usable_tenant
-from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED, Flow, FlowKey, flow_key
+from ringward.api.limits.overload import OVERLOADED, Flow, FlowKey, flow_key
+from ringward.api.limits.queue_limit import NOTED_WAIT_S
 from ringward.api.limits.time_limits import known_timeout_s
 from ringward.api.observation.observation import GroupRecord, RecordedCall, RpcRecords
 from ringward.api.observation.traces import describe
@@ -284,7 +285,9 @@ class ClientCheck(BatchedCall):
         self._context.run(self._prepare)
         # The group passed the rate and concurrency limits, but not overload control, which works per flow.
         if route.admission.overload.is_contended:
-            if route.admission.overload.refuses(flow_key(self._request.tenant, route.rpc, self._call.time_left_s())):
+            flow = flow_key(self._request.tenant, route.rpc, self._call.time_left_s())
+            if route.admission.overload.refuses(flow):
+                self._note_refused_from_group(flow)
                 self.cancel(OVERLOADED.error)
                 return
             self._enter()
@@ -338,6 +341,9 @@ class ClientCheck(BatchedCall):
 
         Raises InvalidRequest if the timeout is malformed.
         """
+
+    def _note_refused_from_group(self, flow: FlowKey) -> None:
+        """Learn that a repeated call was refused for overload, if the transport has groups."""
 
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         """Cache a response for resending, if the transport supports that.

@@ -27,7 +27,8 @@ from typing import Protocol
 
 import structlog
 
-from ringward.api.limits.overload import NOTED_WAIT_S, FlowKey, flow_key
+from ringward.api.limits.overload import FlowKey, flow_key
+from ringward.api.limits.queue_limit import NOTED_WAIT_S
 from ringward.cluster.tenants import HeadNeed
 from ringward.model import turns
 from ringward.model.current_call import CurrentCall, StalenessBound, current_call

@@ -9,7 +9,7 @@ Otherwise the group is split into ordinary calls.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext
 from contextvars import Context
 from copy import copy
@@ -21,13 +21,15 @@ from grpc import StatusCode
 
 from ringward.api.checks.batched_call import CheckRoute, ClientCheck
 from ringward.api.checks.batches import BatchKey
+from ringward.api.checks.turnstiles import CheckTurnstiles
 from ringward.api.errors import details_of, fail_call
 from ringward.api.headers import (
     REQUEST_HEADERS,
     read_headers,
 )
 from ringward.api.limits.admission import flow_of, tenant_in
-from ringward.api.limits.overload import NOTED_WAIT_S, OVERLOADED
+from ringward.api.limits.overload import OVERLOADED, FlowKey, is_tight
+from ringward.api.limits.queue_limit import NOTED_WAIT_S
 from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.observation.observation import CallsByTenant, GroupRecord, RecordedCall
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, max_cached_requests
@@ -60,6 +62,8 @@ class GrpcChecks:
 
     Attributes:
         answers: The transport's cache of responses to resend; None if this RPC has none.
+        shedding: Has the transport refuse the excess calls of an overload.
+        turnstiles: Its table in the transport.
     """
 
     def __init__(self, route: CheckRoute, reader: RequestReader, transport: NativeTransport) -> None:
@@ -67,6 +71,8 @@ class GrpcChecks:
         self.reader = reader
         self.transport = transport
         self.answers = None
+        self.shedding = CheckTurnstiles(route, transport)
+        self.turnstiles = self.shedding.native
         self._refused: list[native.Call] = []
         if route.handler.can_be_resent and route.records.may_begin_together:
             self.answers = transport.known_answers(_GROUP_HEADERS, max_cached_requests())
@@ -91,12 +97,22 @@ class GrpcChecks:
             except InvalidRequest:
                 pass  # raised again if the call is admitted
             tenant, _, _ = flow = flow_of(route.rpc, caller, tenant, call.time_left_s())
+            queued = self.transport.queued_behind(call, message)
+            route.admission.overload.note_upstream(flow, queued=queued, fills_connection=call.fills_connection)
             if route.is_overloaded(flow, caller):
+                was_known = self.answers is not None and self.answers.has(message)
+                self.shedding.note_refused(flow, call.header("authorization"), was_known=was_known)
                 if not self._refused:
                     asyncio.get_running_loop().call_soon(self._send_refusals)
                 self._refused.append(call)
                 return
         _GrpcCheck(self, call, message, parsed).begin(route, call, caller, tenant, call.waited_s())
+
+    def queue_of(self, call: native.Call, message: bytes) -> tuple[int, bytes, bool]:
+        """Return what tells flows apart, without parsing the request; see ``BatchHandler``."""
+        # The tenant id is the first field: a byte for the tag, one for the length, and the text. ``sum`` reads the
+        # length byte, and gives 0 if the message is too short to have one.
+        return call.method, message[: 2 + sum(message[1:2])], is_tight(call.time_left_s())
 
     def handle_known(self, arrived: Sequence[native.KnownCalls]) -> None:
         """Begin repeated calls; see ``BatchHandler``.
@@ -120,7 +136,7 @@ class GrpcChecks:
         """Admit repeated calls with equal headers as a group, or else handle them one by one."""
         call = self._call_of_group(parts)
         if call is None:
-            self._handle_each(parts)
+            self._handle_each(parts, self.handle)
             return
         parts = self._handle_traced(parts)
         for group in [parts] if len(parts) == 1 else self._by_batch(parts, call.bound):
@@ -168,9 +184,7 @@ class GrpcChecks:
         try:
             tokens = route.admission.admit(route.rpc, call.caller, group=count)
         except LimitExceeded:
-            sampler = route.records.sampler
-            with sampler.decided(None) if sampler else nullcontext():
-                self._handle_each(parts)
+            self._handle_each(parts, self._handle_untraced)
             return
         record = route.records.begin_together(count)
         if tokens is None:
@@ -178,10 +192,16 @@ class GrpcChecks:
         else:
             self.transport.groups.add(_CallsAwaitingTokens(self, parts, tokens=tokens, call=call, record=record))
 
-    def _handle_each(self, parts: Sequence[native.KnownCalls]) -> None:
+    def _handle_each(self, parts: Sequence[native.KnownCalls], handle: Callable[[native.Call, bytes], None]) -> None:
         for part in parts:
             for call, message in part.take():
-                self.handle(call, message)
+                self.transport.begin_later(call, message, handle)
+
+    def _handle_untraced(self, call: native.Call, message: bytes) -> None:
+        """Handle a call that sampling has passed over already."""
+        sampler = self.route.records.sampler
+        with sampler.decided(None) if sampler else nullcontext():
+            self.handle(call, message)
 
     def _by_batch(self, parts: Sequence[native.KnownCalls], bound: StalenessBound) -> Iterable[list[native.KnownCalls]]:
         """Group the parts that may share a batch."""
@@ -227,6 +247,9 @@ class _GrpcCheck(ClientCheck):
 
     def _release(self) -> None:
         self._checks.transport.taskless.pop(self.native.id, None)
+
+    def _note_refused_from_group(self, flow: FlowKey) -> None:
+        self._checks.shedding.note_refused(flow, self.native.header("authorization"), was_known=True)
 
     def _remember(self, response: bytes, results: CheckResults, arrived: float) -> None:
         answers = self._checks.answers
@@ -279,6 +302,10 @@ class _CallsAwaitingTokens:
             for call, message in calls.take():
                 check = _GrpcCheck(self._checks, call, message)
                 check.begin(route, call, self._call.caller, calls.tenant, group=self._record)
+
+    def release(self, _calls: native.KnownCalls, _position: int) -> None:
+        """Release all calls, since their tokens are awaited together; see ``CallGroup``."""
+        self.split()
 
     async def _wait(self, tokens: Awaitable[None]) -> None:
         try:
@@ -337,15 +364,22 @@ class _RepeatedCalls:
 
     def split(self) -> None:
         """See ``CallGroup``."""
-        checks = self._checks
         for calls in self.parts:
-            for call, message in calls.take():
-                check = _GrpcCheck(checks, call, message)
-                check.begin_from_group(
-                    checks.route, call, caller=self._call.caller, group=self._record, batch=self._batch
-                )
+            self._continue_alone(calls.take())
         self._batch.discard(self)
-        checks.transport.groups.discard(self)
+        self._checks.transport.groups.discard(self)
+
+    def release(self, calls: native.KnownCalls, position: int) -> None:
+        """See ``CallGroup``."""
+        self._continue_alone(calls.take([position]))
+        if not any(map(len, self.parts)):
+            self.split()
+
+    def _continue_alone(self, taken: Iterable[tuple[native.Call, bytes]]) -> None:
+        checks = self._checks
+        for call, message in taken:
+            check = _GrpcCheck(checks, call, message)
+            check.begin_from_group(checks.route, call, caller=self._call.caller, group=self._record, batch=self._batch)
 
     def _hold_others(self) -> None:
         """Have the transport hold back further repeated calls.

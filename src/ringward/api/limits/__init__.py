@@ -6,6 +6,7 @@ one RPC, so that other tenants are not refused.
 
     admission.py       authentication, roles, and the node's rate and concurrency limits
     overload.py        refuses the checks and lookups of tenants whose calls queue for too long
+    queue_limit.py     recognizes the overload of one flow, and decides how many of its calls may be in progress
     background.py      paces the calls that are marked as background work
     cluster_limit.py   the rate limit that all nodes share through Redis
     request_memory.py  the memory of large requests

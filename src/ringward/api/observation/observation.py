@@ -5,7 +5,7 @@ Metrics and traces hook in here, so they also see refused calls, streams, and ca
 
 from __future__ import annotations
 
-from asyncio import CancelledError
+from asyncio import CancelledError, get_running_loop
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from contextvars import Context
@@ -63,6 +63,9 @@ class GroupObserver(Protocol):
     def answered_together(self, calls: int, taken_s: float, by_tenant: CallsByTenant) -> None:
         """Record that this many calls of the group were answered at once, each after ``taken_s``."""
 
+    def failed_together(self, calls: int, code: str, taken_s: float) -> None:
+        """Record the start and the end of calls that no handler has seen. The current call stands for each of them."""
+
 
 @runtime_checkable
 class CallSampler(Protocol):
@@ -118,24 +121,32 @@ class RpcRecords:
         self.may_begin_together = all(hasattr(each, "began_together") for each in observers)
         """False if an observer has to see each call."""
         self.sampler = next((each for each in observers if isinstance(each, CallSampler)), None)
-        # All refused calls are reported in one context, since a new one for each would be costly.
-        self._refused_call = CurrentCall()
-        self._refused_context = Context()
-        self._refused_context.run(set_call, self._refused_call)
+        self._refused: dict[str, int] = {}  # by tenant, and not reported yet
 
     def begin_together(self, calls: int) -> GroupRecord:
         """Start the record of a group of calls."""
         return GroupRecord(self._group_observers, calls)
 
-    def count_refused(self, tenant: str) -> None:
-        """Count a call that was refused for overload.
+    def count_refused(self, tenant: str, calls: int = 1) -> None:
+        """Count calls that were refused for overload, together with the others of this iteration of the event loop.
 
-        It gets no record, which would cost more than the refusal.
+        They get no records, which would cost more than the refusals.
         """
-        self._refused_call.tenant = tenant
+        if not self._refused:
+            get_running_loop().call_soon(self._report_refused, context=Context())
+        self._refused[tenant] = self._refused.get(tenant, 0) + calls
+
+    def count_failed(self, calls: int, code: str, taken_s: float) -> None:
+        """Count calls without a record for each; see ``GroupObserver.failed_together``."""
         for observer in self._group_observers if self.may_begin_together else ():
-            if ended := observer.began_together(1):
-                self._refused_context.run(ended, "RESOURCE_EXHAUSTED", None, 0.0)
+            observer.failed_together(calls, code, taken_s)
+
+    def _report_refused(self) -> None:
+        call = CurrentCall()
+        set_call(call)
+        while self._refused:
+            call.tenant, calls = self._refused.popitem()
+            self.count_failed(calls, "RESOURCE_EXHAUSTED", 0.0)
 
 
 class GroupRecord:

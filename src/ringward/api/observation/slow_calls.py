@@ -115,6 +115,12 @@ class _SlowCallsOfRpc:
             self._report("OK", None, taken_s)
             self._skipped += calls - 1
 
+    def failed_together(self, calls: int, _code: str, taken_s: float) -> None:
+        if taken_s >= self._slow_s:
+            self._skipped += calls
+            if self._keeper and current_call().read_checks:
+                self._keeper.left_out += calls
+
     def _ended(self, code: str, error: Exception | None, taken_s: float) -> None:
         # The first test spares quick calls a function call.
         if taken_s >= self._slow_s and is_slow(taken_s, self._slow_s):

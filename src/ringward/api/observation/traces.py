@@ -84,6 +84,9 @@ class RpcTraces:
     def answered_together(self, _calls: int, _taken_s: float, _by_tenant: CallsByTenant) -> None:
         """See ``GroupObserver``."""
 
+    def failed_together(self, _calls: int, _code: str, _taken_s: float) -> None:
+        """See ``GroupObserver``."""
+
     def _traced(self, call: CallHeaders, sampled: Sampled) -> Ended:
         tracestate = (call.header("tracestate") or "") if sampled.parent else ""
         span = self._traces.begin(self._name, sampled, tracestate=tracestate)
