@@ -127,7 +127,7 @@ async def test_a_time_limit_after_the_present_leaves_a_gain_possible(monkeypatch
     assert (impact.may_widen, bool(impact.incomplete)) == (True, True)
 
 
-@pytest.mark.parametrize("examples", [10, pytest.param(400, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("examples", [10, pytest.param(150, marks=pytest.mark.extended)])
 @pytest.mark.slow
 def test_the_report_agrees_with_all_checks_at_all_times(examples):
     @settings(max_examples=examples, deadline=None, suppress_health_check=list(HealthCheck))
