@@ -30,7 +30,7 @@ MACHINE = {
 
 @pytest.fixture(autouse=True)
 def _sixteen_gib(monkeypatch):
-    monkeypatch.setattr(loading, "detected_memory_limit", lambda: MemoryLimit(16 * GIB, "the machine's memory"))
+    monkeypatch.setattr(loading, "detected_memory_limit", lambda **_: MemoryLimit(16 * GIB, "the machine's memory"))
 
 
 def load(given, scope=NODE):

@@ -515,6 +515,6 @@ def test_values_are_trimmed() -> None:
 def test_index_size_is_limited_by_usable_memory_unless_set(
     monkeypatch: pytest.MonkeyPatch, usable_mib: int, size: str, expected_mib: int
 ) -> None:
-    monkeypatch.setattr("ringward.config.loading.detected_memory_limit", lambda: MemoryLimit(usable_mib << 20, ""))
+    monkeypatch.setattr("ringward.config.loading.detected_memory_limit", lambda **_: MemoryLimit(usable_mib << 20, ""))
     configuration = load(environment={"RINGWARD_SERVICE_PERMISSION_INDEX_MAX_SIZE": size})
     assert node_settings(configuration).index_bytes == expected_mib << 20

@@ -16,7 +16,7 @@ REQUESTS, CALLS = "server.max_request_memory", "server.max_concurrent_requests"
 @pytest.fixture
 def load(monkeypatch):
     def load(limit_mib, given):
-        monkeypatch.setattr(loading, "detected_memory_limit", lambda: MemoryLimit(limit_mib * MIB, "the cgroup"))
+        monkeypatch.setattr(loading, "detected_memory_limit", lambda **_: MemoryLimit(limit_mib * MIB, "the cgroup"))
         flags = {key: [value] for key, value in given.items()}
         return loading.load_configuration(flags=flags, file=None, environment={})
 

@@ -171,9 +171,8 @@ def load_configuration(
     }
     problems = [problem for reading in readings.values() for problem in reading.problems]
     warnings = [warning for reading in readings.values() for warning in reading.warnings]
-    detected = detected_memory_limit()
     # The other sizes can be shares of this limit, so it comes first. The loop below reports its problems.
-    memory = _memory_limit(readings if scope is NODE else {}, detected)
+    detected, memory = _memory_limits(readings if scope is NODE else {})
     values: dict[str, Value] = {}
     origins: dict[str, Origin] = {}
     for setting in SETTINGS:
@@ -278,12 +277,13 @@ def _resolve(
     return setting.parse(setting.default, memory_bytes), Origin(ValueSource.DEFAULT)
 
 
-def _memory_limit(readings: Mapping[ValueSource, SourceSettings], detected: MemoryLimit) -> MemoryLimit:
-    """Return the memory that this node may use."""
+def _memory_limits(readings: Mapping[ValueSource, SourceSettings]) -> tuple[MemoryLimit, MemoryLimit]:
+    """Return the detected limit of all nodes of this machine together, and the memory that this node may use."""
+    instances = cast("int", _resolve(SETTINGS_BY_KEY["server.instances"], readings, [])[0])
+    detected = detected_memory_limit(instances=instances)
     size_bytes, origin = _resolve(SETTINGS_BY_KEY["server.memory_limit"], readings, [], detected.size_bytes)
-    instances, _ = _resolve(SETTINGS_BY_KEY["server.instances"], readings, [])
     given = MemoryLimit(cast("int", size_bytes), f"server.memory_limit ({origin.place})")
-    return share_of_instance(given if given.size_bytes >= MIN_LIMIT_BYTES else detected, cast("int", instances))
+    return detected, share_of_instance(given if given.size_bytes >= MIN_LIMIT_BYTES else detected, instances)
 
 
 def _apply_access(
