@@ -330,7 +330,7 @@ ingress:
   http:
     # Host name.
     host: ""
-    # Annotations for your controller.
+    # Annotations for your controller. The chart adds one that turns off the retries of ingress-nginx (README.md#retries).
     annotations: {}
     # Secret with the host's certificate.
     tlsSecret: ""

@@ -14,6 +14,8 @@ from tests.support.chart import CHART, Refused, Rendered, helm, rendered, values
 
 pytestmark = pytest.mark.extended
 
+NEXT_UPSTREAM = "nginx.ingress.kubernetes.io/proxy-next-upstream"
+
 PUBLIC, PEERS, OPERATIONS = {3478, 3476}, {5000}, {9464}
 
 
@@ -86,6 +88,17 @@ def test_protocols_are_declared_for_load_balancers(is_encrypted: bool, grpc: str
     tls = {"enabled": is_encrypted, "secretName": "x" if is_encrypted else ""}
     ports = rendered("aurora", tls__public=tls).one("Service", "ringward")["spec"]["ports"]
     assert [(port["name"], port["appProtocol"]) for port in ports] == [("grpc", grpc), ("http", http)]
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [({}, {NEXT_UPSTREAM: "off"}), ({"a": "b"}, {"a": "b", NEXT_UPSTREAM: "off"}), ({NEXT_UPSTREAM: "error"},) * 2],
+)
+def test_the_ingress_for_rest_keeps_nginx_from_repeating_a_deletion(
+    given: dict[str, str], expected: dict[str, str]
+) -> None:
+    release = rendered("aurora", ingress={"http": {"host": "h.example", "annotations": given}})
+    assert release.one("Ingress")["metadata"]["annotations"] == expected
 
 
 def test_an_ingress_is_made_for_each_host_with_its_own_annotations() -> None:

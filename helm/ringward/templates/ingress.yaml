@@ -8,7 +8,9 @@ kind: Ingress
 metadata:
   name: {{ include "ringward.name" $ }}-{{ $protocol }}
   {{- include "ringward.namespaced" $ | nindent 2 }}
-  {{- with $way.annotations }}
+  {{- /* By default, ingress-nginx repeats a DELETE after a lost answer. Every gRPC call is a POST. */}}
+  {{- $defaults := eq $protocol "http" | ternary (dict "nginx.ingress.kubernetes.io/proxy-next-upstream" "off") dict }}
+  {{- with merge dict ($way.annotations | default dict) $defaults }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
