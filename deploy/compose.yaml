@@ -84,7 +84,7 @@ services:
 
   balancer:
     <<: *hardened
-    image: haproxy:3.2-alpine
+    image: haproxy:3.2-alpine # later releases can fail a write after a crash; see "Without TLS" in README.md
     user: haproxy
     environment:
       STATISTICS_HOST: 0.0.0.0 # within the container; the port is published on loopback only

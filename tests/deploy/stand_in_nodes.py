@@ -34,8 +34,8 @@ class Fault(Enum):
 class StandInNodes:
     """Three nodes, each with a port for gRPC and one for REST.
 
-    calls: the body of each call that has reached a node. reached: the addresses that have had a call. faults: for the
-    next calls, whichever node gets them. A port is named by its usual number, "3478" or "3476".
+    calls: the body, or else the path, of each call that has reached a node. reached: the addresses that have had a
+    call. faults: for the next calls, whichever node gets them. A port is named by its usual number, "3478" or "3476".
     """
 
     def __init__(self, ports, tls):
@@ -109,10 +109,11 @@ class StandInNodes:
         return self.faults.popleft() if self.faults else None
 
     async def _rest(self, reader, writer):
-        while await reader.read(1) in (b"G", b"P"):  # else it has ended, or is a TLS handshake
+        while (initial := await reader.read(1)) in (b"D", b"G", b"P"):  # else it has ended, or is a TLS handshake
             head = await reader.readuntil(b"\r\n\r\n")
-            if length := re.search(rb"(?i)\r\ncontent-length: *([1-9]\d*)", head):  # else it is a health check
-                body = await reader.readexactly(int(length[1]))
+            if initial != b"G":  # else it is a health check
+                length = re.search(rb"(?i)\r\ncontent-length: *([1-9]\d*)", head)
+                body = await reader.readexactly(int(length[1])) if length else head.split()[1]
                 fault = self._fault_of(body, writer)
                 if fault is Fault.HANGS_UP:
                     return

@@ -10,9 +10,10 @@ import re
 import secrets
 import ssl
 from collections import Counter
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from datetime import UTC, datetime
 from functools import partial
+from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -21,8 +22,20 @@ import grpc
 import pytest
 import trustme
 
+from ringward.api.rest.calls import Binding
+from ringward.api.services import Rpc
 from ringward.proto.base.v1.base_pb2 import CHECK_RESULT_ALLOWED
-from tests.deploy.balancers import BALANCERS, DEPLOYED, HOSTS, NODE_NAME, USUAL_PORTS, Tls, running_balancer
+from ringward.proto.served import SERVICE_FILES
+from tests.deploy.balancers import (
+    BALANCERS,
+    DEPLOYED,
+    HOSTS,
+    NODE_NAME,
+    USUAL_PORTS,
+    Tls,
+    haproxy_release,
+    running_balancer,
+)
 from tests.deploy.stand_in_nodes import Fault, StandInNodes
 from tests.support.client import Client, check_request, explanation
 from tests.support.cluster_load import SCHEMA, load_on
@@ -43,6 +56,7 @@ READS = (
     *(CHECK, "/access/v1/evaluation", "/t1/access/v1/search/resource"),
 )
 WRITES = ("/base.v1.Data/Write", "/v1/tenants/t1/data/write")
+WITH_HEALTH_CHECKS = [each for each in BALANCERS if not each[0].startswith("nginx")]
 QUESTION = "group:users#member@user:u0"
 MEMBER = {
     "metadata": {"depth": 20},
@@ -52,7 +66,7 @@ MEMBER = {
 }
 
 
-each_balancer = pytest.mark.parametrize(("name", "has_tls"), BALANCERS)
+each_balancer = pytest.mark.parametrize(("program", "has_tls"), BALANCERS)
 
 
 @pytest.fixture
@@ -72,8 +86,14 @@ def tls(has_tls, tmp_path):
 
 
 @pytest.fixture
-def balancer(name, ports, tls, tmp_path):
-    return partial(running_balancer, name, ports, tmp_path, tls)
+def name(program):
+    """The name of the balancer, whichever release of it runs."""
+    return program.removesuffix("-newest")
+
+
+@pytest.fixture
+def balancer(program, ports, tls, tmp_path):
+    return partial(running_balancer, program, ports, tmp_path, tls)
 
 
 @pytest.fixture
@@ -181,7 +201,7 @@ async def gets_both_protocols(node, ports):
     return all(f'"{protocol}"' in "".join(lines) for protocol in ("grpc", "http"))
 
 
-@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.parametrize("program", DEPLOYED)
 @pytest.mark.parametrize("transport", ["native", "grpcio"])
 async def test_every_node_answers_checks_through_tls(balancer, fleet, ports, checks_pass):
     async def all_answer():
@@ -192,8 +212,8 @@ async def test_every_node_answers_checks_through_tls(balancer, fleet, ports, che
 
 
 @pytest.mark.parametrize(
-    ("name", "has_tls", "transport"),
-    [*((*each, "auto") for each in BALANCERS), *((name, True, "grpcio") for name in DEPLOYED)],
+    ("program", "has_tls", "transport"),
+    [*((*each, "auto") for each in BALANCERS), *((each, True, "grpcio") for each in DEPLOYED)],
 )
 async def test_a_rolling_restart_fails_no_check(*, name, transport, balancer, fleet, ports, tls, session, checks_pass):
     answers = Counter()
@@ -227,7 +247,7 @@ async def test_a_rolling_restart_fails_no_check(*, name, transport, balancer, fl
     assert not any(node.events("a call was refused for its :authority") for node in fleet.nodes)
 
 
-@pytest.mark.parametrize(("name", "has_tls"), [each for each in BALANCERS if each[0] != "nginx"])  # no health checks
+@pytest.mark.parametrize(("program", "has_tls"), WITH_HEALTH_CHECKS)
 @pytest.mark.usefixtures("fleet")
 async def test_the_only_node_that_reaches_the_database_gets_all_checks(balancer, links, checks_pass):
     with balancer():
@@ -288,7 +308,19 @@ async def test_a_node_tells_its_own_pages_from_others_behind_a_balancer(balancer
         assert (await status_for(ports["3476"]), await status_for(ports["8404"])) == (200, 403)
 
 
-@pytest.mark.parametrize("name", ["envoy"])
+@pytest.mark.usefixtures("fleet")
+@each_balancer
+async def test_a_tenant_is_deleted_through_a_balancer(balancer, session, checks_pass):
+    with balancer():
+        await eventually(checks_pass)
+        async with session.post("/v1/tenants/create", json={"id": "gone", "name": "gone"}) as answer:
+            assert answer.status == 200
+        for status in (200, 404):
+            async with session.delete("/v1/tenants/gone") as answer:
+                assert (answer.status, answer.content_type) == (status, "application/json")
+
+
+@pytest.mark.parametrize("program", ["envoy"])
 async def test_a_node_logs_why_it_refuses_the_health_checks_of_envoy(balancer, fleet):
     pytest.importorskip("ringward._native")
 
@@ -320,6 +352,34 @@ def passes(channel, session):
     return it_does
 
 
+@pytest.fixture
+def call_once(passes, ports, tls):
+    """Like ``passes``, with any HTTP method, and without aiohttp, which itself repeats a DELETE."""
+
+    def over_rest(method, path):
+        connect = partial(HTTPSConnection, context=tls.client_context()) if tls else HTTPConnection
+        with closing(connect("127.0.0.1", ports["3476"], timeout=PATIENCE_S)) as connection, suppress(ConnectionError):
+            connection.request(method, path, None if method == "DELETE" else b"once")
+            return connection.getresponse().status == 200
+        return False
+
+    async def it_passes(method, path):
+        return await (passes(path, b"once") if "." in path else asyncio.to_thread(over_rest, method, path))
+
+    return it_passes
+
+
+def routes_that_change_data():
+    """Yield the HTTP method and the path of each RPC that writes, for gRPC and for REST."""
+    for file in SERVICE_FILES:
+        for service in file.services_by_name.values():
+            for rpc in map(Rpc.of, service.methods):
+                if rpc.writes or rpc.name == "/ringward.v1.Lease/Set":
+                    binding = Binding.of(rpc.descriptor)
+                    yield "POST", rpc.name
+                    yield binding.method, re.sub(r"{\w+}", "t1", binding.path)
+
+
 def without_timers(text):
     """Make a balancer check the nodes' health only once, and never forget a failure by itself."""
     return re.sub(r'\b(inter |\w*interval"?: "?|fail_timeout=)\d+m?s', rf"\g<1>{NEVER_S}s", text)
@@ -345,13 +405,21 @@ def stand_ins(balancer, ports, tls, passes):
     return running
 
 
+@pytest.fixture
+def misses_refusals(name, tls):
+    """Whether the balancer takes a refused gRPC connection for a lost answer, and so repeats checks but no writes."""
+    return name.endswith("haproxy") and not tls and haproxy_release() >= (3, 3)
+
+
 @each_balancer
-async def test_a_call_goes_to_the_last_node_if_the_others_refuse_connections(stand_ins, passes):
+async def test_a_call_goes_to_another_node_if_some_refuse_connections(stand_ins, passes, misses_refusals):
     """That is the time between their crash and the next health check."""
+    crashed = "1" if misses_refusals else "12"
+    paths = (*READS, WRITES[1]) if misses_refusals else (*READS, *WRITES)
     async with stand_ins() as nodes:
-        for node in "12":
+        for node in crashed:
             await nodes.kill(node)
-        bodies = {f"{path} {number}".encode(): path for path in (*READS, *WRITES) for number in range(5)}
+        bodies = {f"{path} {number}".encode(): path for path in paths for number in range(5)}
         nodes.calls.clear()
         assert all(await asyncio.gather(*(passes(path, body) for body, path in bodies.items())))
     assert sorted(nodes.calls) == sorted(bodies)
@@ -371,18 +439,56 @@ async def test_a_write_that_a_node_has_read_is_never_sent_again(stand_ins, passe
 
 
 @each_balancer
-async def test_only_nginx_repeats_a_check_that_a_node_has_read(name, stand_ins, passes):
+async def test_no_route_that_changes_data_is_repeated_after_a_lost_answer(stand_ins, passes, call_once):
+    """Nginx takes a DELETE for harmless. A call that has passed leaves a kept connection for the next one."""
+    async with stand_ins() as nodes:
+        outcomes = {}
+        for method, path in routes_that_change_data():
+            assert await passes(WRITES[0] if "." in path else WRITES[1], b"before")
+            nodes.calls.clear()
+            nodes.faults.append(Fault.HANGS_UP)
+            outcomes[method, path] = await call_once(method, path), len(nodes.calls)
+    assert {("DELETE", "/v1/tenants/t1"), *(("POST", path) for path in WRITES)} <= outcomes.keys()
+    assert {route: outcome for route, outcome in outcomes.items() if outcome != (False, 1)} == {}
+
+
+@each_balancer
+async def test_a_deletion_goes_to_the_last_node_if_the_others_refuse_connections(stand_ins, call_once):
+    async with stand_ins() as nodes:
+        for node in "12":
+            await nodes.kill(node)
+        nodes.calls.clear()
+        paths = [f"/v1/tenants/t%2C{number}?a=b" for number in range(5)]
+        assert all([await call_once("DELETE", path) for path in paths])
+    assert nodes.calls == [path.encode() for path in paths]
+
+
+@each_balancer
+async def test_a_check_that_a_node_has_read_is_repeated_only_where_needed(name, stand_ins, passes, misses_refusals):
     async with stand_ins() as nodes:
         for path in READS:
             nodes.faults.append(Fault.HANGS_UP)
             outcome = await passes(path, path.encode()), nodes.calls.count(path.encode())
-            assert outcome == ((True, 2) if name == "nginx" else (False, 1)), path
+            is_repeated = name == "nginx" or (misses_refusals and "." in path)
+            assert outcome == ((True, 2) if is_repeated else (False, 1)), path
+
+
+@pytest.mark.parametrize(("program", "has_tls"), [each for each in BALANCERS if each not in WITH_HEALTH_CHECKS])
+async def test_nginx_repeats_a_check_whose_second_attempt_is_lost_too(stand_ins, passes):
+    """From 1.29.7 on, nginx keeps the connections of earlier retries by default."""
+    async with stand_ins() as nodes:
+        for number, lost in enumerate((1, 2, 1, 1, 2, 2) * len(HOSTS)):
+            body = b"check %d" % number
+            nodes.faults.extend([Fault.HANGS_UP] * lost)
+            assert (await passes(READS[0], body), nodes.calls.count(body)) == (True, lost + 1)
 
 
 @each_balancer
-async def test_a_stream_that_a_node_refuses_is_answered_at_most_once(name, stand_ins, passes):
+async def test_a_stream_that_a_node_refuses_is_answered_at_most_once(name, stand_ins, passes, misses_refusals):
     """A node refuses the streams that cross its GOAWAY."""
-    repeated = {"envoy": (READS[0], WRITES[0]), "nginx": (READS[0],)}.get(name, ())
+    repeated = (READS[0],) if name == "nginx" or misses_refusals else ()
+    if name == "envoy":
+        repeated = (READS[0], WRITES[0])
     async with stand_ins() as nodes:
         for path in (READS[0], WRITES[0]):
             nodes.faults.append(Fault.REFUSES_STREAM)
@@ -432,7 +538,7 @@ def all_up_except(name, ports):
     return wait
 
 
-@pytest.mark.parametrize("name", ["envoy", "haproxy"])
+@pytest.mark.parametrize("program", ["envoy", "haproxy"])
 @pytest.mark.parametrize("fault", BAD_CERTIFICATES)
 async def test_a_tls_fault_marks_a_node_down_for_that_port(stand_ins, tls, all_up_except, fault):
     """The fault comes late, so a health check that kept its connection or resumed its session would miss it."""
@@ -444,7 +550,7 @@ async def test_a_tls_fault_marks_a_node_down_for_that_port(stand_ins, tls, all_u
         await all_up_except(*faulty)
 
 
-@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.parametrize("program", DEPLOYED)
 @pytest.mark.parametrize("fault", BAD_CERTIFICATES)
 async def test_no_call_reaches_a_node_with_a_tls_fault(balancer, ports, tls, passes, fault):
     async with StandInNodes(ports, tls).running() as nodes, AsyncExitStack() as stack:
@@ -458,7 +564,7 @@ async def test_no_call_reaches_a_node_with_a_tls_fault(balancer, ports, tls, pas
     assert nodes.reached == {nodes.address("3", usual) for usual in API_PORTS}
 
 
-@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.parametrize("program", DEPLOYED)
 @pytest.mark.filterwarnings("ignore:ssl.TLSVersion.TLSv1:DeprecationWarning")
 async def test_clients_need_tls_1_2_and_get_h2_for_grpc(stand_ins, ports, tls):
     async def protocol_of(usual, version):
@@ -477,7 +583,7 @@ async def test_clients_need_tls_1_2_and_get_h2_for_grpc(stand_ins, ports, tls):
                 await protocol_of(usual, ssl.TLSVersion.TLSv1_1)
 
 
-@pytest.mark.parametrize("name", DEPLOYED)
+@pytest.mark.parametrize("program", DEPLOYED)
 async def test_calls_on_a_lost_machine_end_and_new_ones_pass(name, stand_ins, passes, all_up_except):
     def edit(text):
         """Envoy's pings would end gRPC calls too. nginx relies on its timeout, which takes too long for a test."""
@@ -512,7 +618,7 @@ async def test_calls_on_a_lost_machine_end_and_new_ones_pass(name, stand_ins, pa
             call.cancel()
 
 
-@pytest.mark.parametrize(("name", "has_tls"), [("haproxy", False)])
+@pytest.mark.parametrize(("program", "has_tls"), [("haproxy", False)])
 async def test_the_plain_file_marks_the_nodes_down_if_they_expect_tls(balancer, ports, all_up_except, tmp_path):
     async with StandInNodes(ports, Tls(tmp_path)).running():
         with balancer():
@@ -523,7 +629,7 @@ async def test_the_plain_file_marks_the_nodes_down_if_they_expect_tls(balancer, 
 
 
 @pytest.mark.parametrize("has_tls", [True, False])
-@pytest.mark.parametrize("name", ["haproxy", "nginx"])
+@pytest.mark.parametrize("program", ["haproxy", "nginx", "nginx-newest"])
 async def test_a_balancer_that_root_starts_handles_calls_as_another_user(name, balancer):
     """Envoy cannot change its user, so the README starts it as another one."""
     if os.getuid() != 0:

@@ -97,18 +97,19 @@ defaults
   balance roundrobin
   default-server observe layer4 error-limit 1 on-error mark-down # so that a retry gets another node
 
-frontend grpc
+listen grpc
   bind {HOST}:{layout.grpc} proto h2
-  default_backend grpc
-
-backend grpc
+  # From 3.3 on, HAProxy takes a refused HTTP/2 connection for a lost answer. Repeat checks and lookups then.
+  .if version_atleast(3.3)
+    retry-on conn-failure empty-response
+    acl is_read path_beg /base.v1.Permission/ /ringward.v1.Checks/ /ringward.v1.Grants/ /ringward.v1.Lookup/
+    http-request disable-l7-retry unless is_read
+    http-request wait-for-body time 1s if is_read # or HAProxy could not send the request again
+  .endif
 {by_grpc}
 
-frontend rest
+listen rest
   bind {HOST}:{layout.rest}
-  default_backend rest
-
-backend rest
 {by_rest}
 
 frontend page
