@@ -9,6 +9,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from functools import partial
 from threading import Event
 from typing import NamedTuple
 
@@ -52,9 +53,11 @@ class Failure(NamedTuple):
 
 
 class GrpcCaller:
-    def __init__(self, ca, key):
+    """resends: lets gRPC send a call again that no server has seen, as it does by default."""
+
+    def __init__(self, ca, key, *, resends=False):
         options = [("grpc.ssl_target_name_override", _NAME), ("grpc.enable_http_proxy", 0)]
-        options.append(("grpc.enable_retries", 0))
+        options.append(("grpc.enable_retries", int(resends)))
         credentials = grpc.ssl_channel_credentials(ca.encode())
         self._channel = grpc.secure_channel(f"{BALANCER_FROM_TESTS}:3478", credentials, options)
         self._metadata = [("authorization", f"Bearer {key}")]
@@ -105,7 +108,14 @@ class Callers:
         self.wrong = []
         self.failed = []
 
-    def write_data(self):
+    @classmethod
+    def with_data(cls, first_machine):
+        """Make callers with the guide's key, and write the data that they check."""
+        made = cls(first_machine.run("cat /etc/ringward/ca.crt"), first_machine.run("cat ~/ringward/admin.key").strip())
+        made._write_data()
+        return made
+
+    def _write_data(self):
         rows = [f"document:{number}#parent@folder:{number % _FOLDERS}" for number in range(_DOCUMENTS)]
         rows += [f"folder:{number}#viewer@user:u{number}" for number in range(_FOLDERS)]
         with closing(GrpcCaller(*self._credentials)) as caller:
@@ -114,11 +124,15 @@ class Callers:
                 caller.call(pb.DataWriteRequest(tenant_id=tenant, metadata={}, tuples=map(tuple_message, rows)))
 
     @contextmanager
-    def running(self):
-        """Check, grant and revoke while the context lasts, and for some more answers before and after it."""
+    def running(self, *, resends=False):
+        """Check, grant and revoke while the context lasts, and for some more answers before and after it.
+
+        resends: as for a GrpcCaller.
+        """
         stop = Event()
         self.failed.clear()
-        jobs = list(itertools.product((GrpcCaller, RestCaller), (self._read, self._read, self._grant_and_revoke)))
+        kinds = (partial(GrpcCaller, resends=resends), RestCaller)
+        jobs = list(itertools.product(kinds, (self._read, self._read, self._grant_and_revoke)))
         with ThreadPoolExecutor(len(jobs)) as pool:
             workers = [pool.submit(self._repeat, number, *job, stop) for number, job in enumerate(jobs)]
             try:

@@ -13,8 +13,6 @@ from tests.support.page_steps import matches, steps_of
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(1200), pytest.mark.alone]
 
-NODES = 12
-
 
 @pytest.fixture(scope="module")
 def installed():
@@ -25,25 +23,14 @@ def installed():
 
 @pytest.fixture
 def site(installed):
-    wait_until_complete(installed)
+    installed.wait_until_complete()
     return installed
 
 
 @pytest.fixture(scope="module")
 def callers(installed):
-    wait_until_complete(installed)
-    first = installed.machines[0]
-    made = Callers(first.run("cat /etc/ringward/ca.crt"), first.run("cat ~/ringward/admin.key").strip())
-    made.write_data()
-    return made
-
-
-def wait_until_complete(site):
-    def all_see_all():
-        return [len(node.get("members", ())) for node in site.cluster("status")] == [NODES] * NODES
-
-    until(lambda: len(site.balanced()) == 2 * NODES, "HAProxy uses all nodes")
-    until(all_see_all, "all nodes see each other")
+    installed.wait_until_complete()
+    return Callers.with_data(installed.machines[0])
 
 
 def property_of(machine, node, name):
@@ -122,9 +109,16 @@ def test_restarting_every_node_fails_no_call(site, callers):
 
 
 def test_reloading_the_balancer_fails_no_call(site, callers):
+    """A client that connects during a reload must resend its first call; see ../test_haproxy_reload.py."""
+
+    def stopped_workers():
+        return site.balancer.run("journalctl --unit haproxy --output cat").count("Proxy grpc stopped")
+
     for _ in range(3):
-        with callers.running():
-            site.balancer.run("systemctl reload haproxy")
+        before = stopped_workers()
+        with callers.running(resends=True):
+            site.balancer.run("systemctl reload haproxy")  # which only sends a signal
+            until(lambda before=before: stopped_workers() > before, "the old worker stops")
         assert (callers.wrong, callers.failed) == ([], [])
 
 
@@ -139,7 +133,7 @@ def test_a_node_with_another_gossip_key_says_that_the_cluster_is_split(site):
         )
     finally:
         machine.run(f"mv ~/gossip-key {key}; systemctl restart ringward@2")
-    wait_until_complete(site)
+    site.wait_until_complete()
     assert "so the cluster is split" not in str(site.cluster("status", "10.0.0.3:3502"))
 
 
@@ -151,7 +145,7 @@ def test_a_killed_node_comes_back_and_only_its_calls_in_progress_fail(site, call
         machine.run(f"kill -KILL {pid}; while [ -e /proc/{pid} ]; do sleep 0.01; done")
         killed_s = time.monotonic()
         until(lambda: property_of(machine, 1, "NRestarts") == "1", "systemd starts it again")
-        wait_until_complete(site)
+        site.wait_until_complete()
     assert (callers.wrong, [each for each in callers.failed if each.began_s > killed_s]) == ([], [])
 
 
@@ -165,7 +159,7 @@ def test_a_lost_machine_fails_only_the_calls_that_were_sent_to_it_and_rejoins_af
         until(lambda: len(site.cluster("zones")) == 2, "the other nodes have noticed")
         lost.plug(is_connected=True)
         lost.boot()
-        wait_until_complete(site)
+        site.wait_until_complete()
     assert (callers.wrong, [each for each in callers.failed if each.began_s > noticed_s]) == ([], [])
     # A caller whose call fails early may send one more to the machine before HAProxy notices.
     assert max(Counter(each.caller for each in callers.failed).values(), default=0) <= 2, callers.failed
