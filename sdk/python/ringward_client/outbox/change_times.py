@@ -53,7 +53,7 @@ class ChangeTimes:
             if (at := mark.changed_at) is not None:
                 span = ChangeSpan(at, at, _LAST_TIME if follows_all and not mark.due_at else at)
                 self.by_entity[mark.entity] = _joined(span, self.by_entity.get(mark.entity))
-                for key in self._rows_of(mark) or [mark.entity]:
+                for key in self._rows_of(mark) or (mark.entity,):
                     self._spans[key] = _joined(span, self._spans.get(key))
 
     def span_of(self, owner: str, change: Difference) -> ChangeSpan:
