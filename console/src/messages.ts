@@ -216,7 +216,6 @@ export interface ComparisonPart {
   progress: number;
   schema_version: string;
   result: PermissionImpact | null;
-  warning: string;
 }
 
 export interface PermissionImpact {

@@ -60,13 +60,6 @@ function Results(props: { tenant: string; parts: ComparisonPart[]; extend?: () =
           {affected.length ? countText(others, "other permission") : "Every permission keeps its meaning."}
         </li>
       )}
-      {parts
-        .filter((part) => part.warning)
-        .map(({ warning }) => (
-          <li key={warning}>
-            <span class="badge warn">Warning</span> <WithIds text={warning} />
-          </li>
-        ))}
       <li class="change">
         <Muted>Compared with version {parts[0]?.schema_version}</Muted>
         {extend && affected.some((each) => each.incomplete) ? (

@@ -543,18 +543,16 @@ class CompareSchemaRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., schema: _Optional[str] = ..., schema_version: _Optional[str] = ..., time_limit_ms: _Optional[int] = ..., examples: _Optional[int] = ...) -> None: ...
 
 class CompareSchemaResponse(_message.Message):
-    __slots__ = ("progress", "snap_token", "schema_version", "result", "warning")
+    __slots__ = ("progress", "snap_token", "schema_version", "result")
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
-    WARNING_FIELD_NUMBER: _ClassVar[int]
     progress: float
     snap_token: str
     schema_version: str
     result: PermissionImpact
-    warning: str
-    def __init__(self, progress: _Optional[float] = ..., snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ..., result: _Optional[_Union[PermissionImpact, _Mapping[str, object]]] = ..., warning: _Optional[str] = ...) -> None: ...
+    def __init__(self, progress: _Optional[float] = ..., snap_token: _Optional[str] = ..., schema_version: _Optional[str] = ..., result: _Optional[_Union[PermissionImpact, _Mapping[str, object]]] = ...) -> None: ...
 
 class PermissionImpact(_message.Message):
     __slots__ = ("entity_type", "permission", "affected", "incomplete", "changes", "may_widen", "may_narrow", "summary")

@@ -164,9 +164,6 @@ def read_impacts(node: NodeClient, text: str, version: str, options: ImpactOptio
             give_up(problem, code=FAILED)
         warn(problem)
         return None
-    for response in responses:
-        if response.warning:
-            warn(response.warning)
     return [response.result for response in responses if response.HasField("result")]
 
 

@@ -134,7 +134,6 @@ class TenantRollout:
                 raise CallFailed(failure_message(error), error.code, error.reason) from error
             self.warnings.append(failure_message(error))
             return
-        self.warnings += [each.warning for each in responses if each.warning]
         self.impacts = [each.result for each in responses if each.HasField("result")]
         self.violations = options.violations(self.impacts)
 
