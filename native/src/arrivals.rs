@@ -12,7 +12,7 @@ use http::HeaderMap;
 use pyo3::Py;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::burst::{self, Bursts};
 use crate::call::Call;
@@ -21,6 +21,8 @@ use crate::framing::Status;
 use crate::known::KnownAnswers;
 use crate::turnstiles::Turnstiles;
 use crate::unsent::RoomSignal;
+
+const OVERLOAD_REST: Duration = Duration::from_millis(4);
 
 /// Something that happened to a call. It begins with its first message, or without one if its request has none.
 pub enum Event {
@@ -50,6 +52,8 @@ pub struct Arrivals {
     pub known: RwLock<HashMap<usize, Py<KnownAnswers>>>,
     /// What refuses calls under overload, likewise.
     pub turnstiles: RwLock<HashMap<usize, Py<Turnstiles>>>,
+    /// A turnstile has refused a call since the transport's thread last rested.
+    has_refused: AtomicBool,
     is_filled: Notify,
     bell: UnixStream,
     heard: UnixStream,
@@ -75,6 +79,7 @@ impl Arrivals {
             is_held: AtomicBool::new(false),
             known: RwLock::default(),
             turnstiles: RwLock::default(),
+            has_refused: AtomicBool::new(false),
             is_filled: Notify::new(),
             bell,
             heard,
@@ -96,7 +101,16 @@ impl Arrivals {
     ) -> Result<Option<Counted>, HeaderMap> {
         let turnstiles = self.turnstiles.read().expect("nothing panics holding it");
         let Some(turnstiles) = turnstiles.get(&method) else { return Ok(None) };
-        turnstiles.get().pass(headers, message, deadline, || self.is_known(method, message))
+        let passed = turnstiles.get().pass(headers, message, deadline, || self.is_known(method, message));
+        passed.inspect_err(|_| self.has_refused.store(true, Ordering::Relaxed))
+    }
+
+    /// Let the transport's thread sleep for a moment if it has run out of work while refusing calls. Under overload it
+    /// would else wake for every few calls, and each time take the core and its caches from the event loop.
+    pub fn rest_under_overload(&self) {
+        if self.has_refused.swap(false, Ordering::Relaxed) {
+            std::thread::sleep(OVERLOAD_REST);
+        }
     }
 
     /// Add an event. Only the first after the queue was emptied wakes the event loop: see `wake_loop`.

@@ -22,7 +22,9 @@ pub struct Threads {
 
 impl Threads {
     pub fn start(replies: Arc<Replies>, arrivals: Arc<Arrivals>) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let resting = arrivals.clone();
+        let runtime =
+            Builder::new_current_thread().enable_all().on_thread_park(move || resting.rest_under_overload()).build()?;
         let handle = runtime.handle().clone();
         let (is_stopped, mut stopped) = watch::channel(false);
         let run = move || {
