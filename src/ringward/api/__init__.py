@@ -5,7 +5,8 @@ handlers and table of errors. A call is authenticated and admitted before its re
 
     listeners   grpc_host.py and rest/ serve clients, and share context.py; operations/ serves operators;
                 tls.py, health.py, reflection.py
-    admission   limits/ admits the call, once the package auth has identified the caller; observation/ reports it
+    admission   limits/ admits the call, once the package auth has identified the caller; observation/ reports it;
+                abandoned_calls.py reports the calls that expire before that
     requests    services.py makes an endpoint of each RPC; headers.py, validation.py, request_cache.py,
                 ignored_input.py
     handlers    rpc/ for all services, checks/ for the batched path of checks;

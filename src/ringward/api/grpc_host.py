@@ -14,6 +14,7 @@ from functools import partial
 
 from google.protobuf.message import Message
 
+from ringward.api.abandoned_calls import AbandonedCalls, NoteUnread
 from ringward.api.checks.batched_call import CheckRoute
 from ringward.api.checks.check_handler import CheckHandler
 from ringward.api.checks.grpc_checks import GrpcChecks, note_unread_message
@@ -24,7 +25,6 @@ from ringward.api.limits.admission import Admission, AdmissionControl, CallOrigi
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
 from ringward.api.limits.time_limits import TimeLimits
-from ringward.api.observation.abandoned_calls import AbandonedCalls, NoteUnread
 from ringward.api.observation.observation import EdgeTransport, Observation
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
