@@ -30,11 +30,11 @@ def restricts(ringward_client, monkeypatch):
     monkeypatch.setattr(groups, "BATCH_SIZE", 2)
     stored = stored_rows(ringward_client)
 
-    def restricts(names, *rows, beside=()):
+    def restricts(names, *rows, beside=(), member=("user", "eve", "")):
         for entity, relation, group in rows:
             ringward_client.write(Relationship(entity, relation, SubjectSet(group, "member")))
         changes = [
-            Difference(*name.split(":"), "member", "user", "eve", "", *values)
+            Difference(*name.split(":"), "member", *member, *values)
             for name in names.split()
             for values in (("", None), (None, ""))
         ]
@@ -48,6 +48,12 @@ def test_joining_a_barred_team_and_leaving_a_granted_one(restricts):
     rows = [(f"document:{key}", "viewer", f"team:{name}") for name in ("a", "both") for key in range(5)]
     rows += [("document:1", "barred", "team:b"), ("document:1", "barred", "team:both")]
     assert restricts("team:a team:b team:both team:unused", *rows) == [{"team:b", "team:both"}, {"team:a", "team:both"}]
+
+
+def test_a_nested_team_only_if_it_cannot_also_give_access(restricts):
+    rows = [("document:1", "viewer", "team:a"), ("document:1", "barred", "team:b")]
+    rows += [("document:2", each, "team:both") for each in ("viewer", "barred")]
+    assert restricts("team:a team:b team:both", *rows, member=("team", "c", "member")) == [{"team:b"}, {"team:a"}]
 
 
 def test_a_team_counts_as_those_that_contain_it(restricts):

@@ -116,17 +116,22 @@ def link_change(random):
     )
 
 
-def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed, per_call=(1, 1000)):
-    """Commit each backlog's transactions, and deliver them in random pieces. Return what was allowed wrongly."""
-    send, possible, wrong = StoredRows._send, set(), []
+def after_each_request(monkeypatch, look):
+    send = StoredRows._send
 
-    def checking(*arguments):
+    def looking(*arguments):
         token = send(*arguments)
-        wrong.extend(allowed_by_ringward(app) - possible)
+        look()
         return token
 
+    monkeypatch.setattr(StoredRows, "_send", looking)
+
+
+def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed, per_call=(1, 1000)):
+    """Commit each backlog's transactions, and deliver them in random pieces. Return what was allowed wrongly."""
+    possible, wrong = set(), []
     monkeypatch.setattr(order, "_PAUSES_S", ())
-    monkeypatch.setattr(StoredRows, "_send", checking)
+    after_each_request(monkeypatch, lambda: wrong.extend(allowed_by_ringward(app) - possible))
     with app.target() as target:
         for backlog in backlogs:
             monkeypatch.setattr(rows, "_CHANGES_PER_CALL", random.choice(per_call))
@@ -223,6 +228,20 @@ def test_also_if_the_other_rows_need_several_requests(empty, monkeypatch):
     shares = "INSERT INTO document_shares SELECT 1, 'viewer', 'u' || n FROM generate_series(1, 5) AS n"
     backlog = [["UPDATE documents SET parent = 3 WHERE id = 1", EVE_IN_TEAM, shares]]
     assert wrong_allows(empty, monkeypatch, OneByOne(False), [backlog], is_mixed=True, per_call=[3]) == []
+
+
+@pytest.mark.parametrize("case", MIXED_BACKLOGS)
+def test_also_if_a_repair_comes_before_the_worker(empty, monkeypatch, case):
+    before, backlog = MIXED_BACKLOGS[case]
+    set_up(app := empty, is_mixed=True)
+    app.change(*before)
+    possible, wrong = allowed_by_tables(app, is_mixed=True), []
+    for statements in backlog:
+        app.commit(*statements)
+        possible |= allowed_by_tables(app, is_mixed=True)
+    after_each_request(monkeypatch, lambda: wrong.extend(allowed_by_ringward(app) - possible))
+    app.command("reconcile", "--repair")
+    assert (wrong, allowed_by_ringward(app)) == ([], allowed_by_tables(app, is_mixed=True))
 
 
 def test_more_mixed_changes_than_a_batch_takes_arrive_too(empty):

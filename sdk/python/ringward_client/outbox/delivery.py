@@ -24,7 +24,7 @@ from .journal import JournalEntry
 from .leases import Heartbeat, leased
 from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
 from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
-from .order import DeliveryStage, Order
+from .order import DeliveryStage, Order, with_mixed
 from .selections import Selection, read_wanted, whole_entities, within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
 from .triggers.installation import audit
@@ -154,7 +154,8 @@ class Delivery:
                 yield result._replace(waiting={})
             if not waiting or waiting == earlier:
                 break
-            entities = earlier = waiting
+            earlier = waiting
+            entities = with_mixed(self.database, waiting)
         if waiting:
             yield BatchResult((), waiting=waiting)
 

@@ -15,19 +15,25 @@ from .tables import BATCH_SIZE, batches, by_type
 
 
 def restricting_changes(found: Collection[Difference], stored: StoredRows, denials: Denials) -> set[Difference]:
-    """Return the changes of mixed rows, other than links, that may take access away. A new value always may."""
-    changes = {each for each in found if each.is_of(denials.mixed) and not denials.is_link(each)}
-    if not changes:
+    """Return the changes of mixed rows that count as bans or revocations.
+
+    A new value always does, since it may take access away, and a link that an arrow follows never. A group that joins
+    or leaves another counts only if that cannot also give access.
+    """
+    mixed = [each for each in found if each.is_of(denials.mixed)]
+    if not (changes := {each for each in mixed if each.subject_relation or not denials.is_link(each)}):
         return set()
     joins = {each for each in changes if each.subject_type and each.stored is None}
     leavings = {each for each in changes if each.subject_type and each.wanted is None}
-    banned = _used({each.entity for each in joins}, stored, denials, denials.bans, denials.excluding_types)
+    nested = {each for each in changes if each.subject_relation}
+    banned = _used({each.entity for each in joins | nested}, stored, denials, denials.bans, denials.excluding_types)
     banned.update(each.subject for each in found if each.sets(denials.bans))
-    granted = _used({each.entity for each in leavings}, stored, denials, denials.granting, denials.deciding_types)
+    asked = {each.entity for each in leavings | nested}
+    granted = _used(asked, stored, denials, denials.granting, denials.deciding_types)
     return (
-        (changes - joins - leavings)
-        | {each for each in joins if each.entity in banned}
-        | {each for each in leavings if each.entity in granted}
+        (changes - joins - leavings - nested)
+        | {each for each in joins if each.entity in banned and not (each in nested and each.entity in granted)}
+        | {each for each in leavings if each.entity in granted and not (each in nested and each.entity in banned)}
     )
 
 

@@ -241,6 +241,18 @@ def with_mixed(database: Database, entities: Iterable[str]) -> list[str]:
     return [*dict.fromkeys([*mixed, *entities])]
 
 
+def marked_entities(database: Database, *, until: float = inf) -> dict[str, float]:
+    """Return the entities whose changes up to a time are neither delivered nor refused, each with its newest's time."""
+    with database.transaction(is_snapshot=True) as transaction:
+        of_kinds, patterns = of_types(transaction, database.declarations)
+        rows = transaction.execute(
+            f"SELECT entity, max(changed_at) FROM ringward_outbox WHERE due_at <= 0 AND changed_at <= ? AND {of_kinds}"
+            " GROUP BY entity ORDER BY min(id)",
+            [until, *patterns],
+        )
+    return {unqualified(name, transaction.tenant): newest for name, newest in rows}
+
+
 def _mixed_marks(database: Database, transaction: Transaction) -> Sequence[tuple[str, bool]]:
     """Return the names of up to a batch of marks that wait in a mixed stage, each with whether it is due."""
     of_kinds, patterns = of_types(transaction, database.declarations)

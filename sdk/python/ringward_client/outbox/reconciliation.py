@@ -6,14 +6,15 @@ compared again as a delivery does it, under a lease. So a change during the run 
 An entity that differs and has no row is repaired as its deletion would have been delivered; see missing_rows.py.
 
 A repair follows the stages of order.py, each for all entities. But it revokes a grant together with the entity's new
-ones, unless it may lift a ban or changes a linked entity. If a ban is refused, it only takes access away.
+ones, unless it may lift a ban or changes a linked entity. If a ban is refused, it only takes access away. It writes
+mixed rows in several requests, so it first lets the outbox deliver those that have marks.
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, groupby
@@ -24,15 +25,17 @@ from ..rows import Comparison, Difference, Row, StoredRows, comparison
 from .delivery import BatchResult, Delivery
 from .denials import Denials
 from .missing_rows import with_foreign_keys
+from .order import marked_entities
 from .resolution import resolve
 from .selections import Selection, existing, without_rows
 from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
 from .wanted import FAULT
-from .watches import comparison_marks
+from .watches import comparison_marks, parts_of
 
 MAX_DELETIONS = 1000
 
 _WAIT_FOR_LEASE_S = 10.0
+_PAUSE_S = 0.05
 _MAX_UNSEEN = 100_000
 
 
@@ -125,6 +128,7 @@ class RepairOptions(NamedTuple):
         allow_rejected_bans: Write grants and lift bans even if a refused row may be a ban.
         holds_back_all: Whether such a row holds back the grants of all entities, and not only those of its own.
         writes_bans_anyway: Write the missing bans before raising TooManyDeletions.
+        is_first_load: Whether the marked changes must wait for this repair, instead of preceding it.
     """
 
     max_deletions: int = MAX_DELETIONS
@@ -132,6 +136,7 @@ class RepairOptions(NamedTuple):
     allow_rejected_bans: bool = False
     holds_back_all: bool = True
     writes_bans_anyway: bool = False
+    is_first_load: bool = False
 
 
 def reconcile(  # noqa: PLR0913 - one argument for each option
@@ -290,6 +295,23 @@ class _RepairSteps:
             )
         )
 
+    def deliver_marked(self) -> Generator[BatchResult, None, Collection[str]]:
+        """Deliver the changes that the outbox has now, in its order, and return the entities of those that remain."""
+        delivery = replace(self.changes.delivery, withholds_grants=True)
+        left = marked_entities(delivery.database)
+        until = max(left.values(), default=0.0)
+        deadline = time.monotonic() + _WAIT_FOR_LEASE_S
+        while left:
+            resolved = [each for each in left if not parts_of(each)[1]]
+            for result in delivery.deliver_waiting(resolved, wait_s=_WAIT_FOR_LEASE_S):
+                yield result._replace(busy=(), waiting={}, refused={})  # a later step reports them
+            earlier = left
+            left = marked_entities(delivery.database, until=until)
+            if left == earlier and time.monotonic() > deadline:
+                break
+            delivery.database.sleep(_PAUSE_S if left else 0)
+        return left
+
     def revoke(self) -> Iterator[BatchResult]:
         """Remove the rows that can deny nothing."""
         return self.make(lambda each: each.is_removal and not each.is_of(self._denying))
@@ -310,6 +332,11 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
         yield from steps.revoke()
     goes_on = options.allow_rejected_bans or not options.holds_back_all
     if goes_on or not rejected:
+        has_mixed = any(each.is_of(mixed) for each in changes.candidates)
+        if has_mixed and not options.is_first_load and (undelivered := (yield from steps.deliver_marked())):
+            yield from () if revokes_first else steps.revoke()
+            yield BatchResult(undelivered)
+            return
         yield from steps.make_compared(lambda each: each.sets(mixed))
     report.rejected_bans += [f"{each}: {why}" for each, why in rejected.items()]
     # Nothing would withhold the lifting of a doubtful ban, since its entity has no refused row.

@@ -17,7 +17,7 @@ from ringward.sdk.outbox.tables import MAX_EXAMPLES, Mark
 from ringward.tools.client.pace import JobPace
 from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.delivery import rows_of_tenant
-from ringward.tools.sync.installation import COMPARISON, IS_COMPARISON
+from ringward.tools.sync.installation import COMPARISON, IS_COMPARISON, IS_LOADED
 from ringward.tools.sync.rounds import SyncTarget, is_of_tenant, named_tenants, recorded_tenants
 
 _REMEDY = (
@@ -65,6 +65,8 @@ def compare_tables(
     began = time.time()
     with database.transaction(is_snapshot=True) as transaction:
         marks = dict(transaction.execute(f"SELECT id, changed_at FROM ringward_outbox WHERE {IS_COMPARISON}"))
+        if repair and not transaction.execute(f"SELECT 1 WHERE {IS_LOADED}"):
+            repair = repair._replace(is_first_load=True)
     outcome = SyncComparison()
     pace = JobPace(is_marked=gives_way, is_quiet=True)
     scanning = target.node.paced(pace)
