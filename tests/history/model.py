@@ -36,6 +36,7 @@ class Effect(NamedTuple):
     key: tuple
     before: object
     after: object
+    is_undo: bool = False
 
 
 class SchemaVersion(NamedTuple):
@@ -170,7 +171,7 @@ class TenantModel:
         self.removals |= {key: time for key, row in self.rows.items() if settled(row, time) is None}
         self.rows = {key: new for key, row in self.rows.items() if (new := settled(row, time)) is not None}
 
-    def change(self, time, actor, rows):
+    def change(self, time, actor, rows, *, is_undo=False):
         """Write rows, and delete those that are None."""
         for key, row in rows.items():
             before = self.rows.pop(key, None)
@@ -181,7 +182,7 @@ class TenantModel:
                 self.removals[key] = time
             # An attribute is replaced even by the value that it has.
             if after != before or not (after is None or isinstance(after, Grant)):
-                self.effects.append(Effect(time, actor, key, before, after))
+                self.effects.append(Effect(time, actor, key, before, after, is_undo))
         self._record(time)
 
     def write_schema(self, time, schema):

@@ -348,7 +348,8 @@ class RandomHistory:
         self._log("   ", actor, outcomes)
         await self._notice_transitions(tenant)
         undone = [expected[key] for key, outcome in outcomes.items() if outcome in ("RESTORE", "REMOVE")]
-        tenant.change(now, actor._replace(request_id=summary.request_id), {row.key: row.earlier for row in undone})
+        earlier = {row.key: row.earlier for row in undone}
+        tenant.change(now, actor._replace(request_id=summary.request_id), earlier, is_undo=True)
         if undone:
             self._tokens[now] = summary.snap_token
         for key, outcome in outcomes.items():

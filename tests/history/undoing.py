@@ -147,9 +147,9 @@ def _verify_summary(summary, listed, selected):
     assert summary.left == actions[pb.UNDO_ACTION_LEAVE]
     assert summary.ended == actions[pb.UNDO_ACTION_ENDED]
     selected = sorted(selected, key=lambda each: each.time)
-    actors = list(dict.fromkeys(each.actor for each in selected))
-    assert [Actor(call.author.caller, call.author.request_id) for call in summary.calls] == actors
-    assert summary.call_count == len(actors)
+    calls = list(dict.fromkeys((*each.actor, each.is_undo) for each in selected))
+    assert [(call.author.caller, call.author.request_id, call.author.undo) for call in summary.calls] == calls
+    assert summary.call_count == len(calls)
     assert (summary.since, summary.until) == (timestamp(selected[0].time), timestamp(selected[-1].time))
 
 
