@@ -63,6 +63,8 @@ class SyncTarget:
     # The types whose tables could not be read, each with the time and the reason.
     _unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
     _definitions: dict[str, tuple[float, Collection[Any]]] = field(default_factory=dict)
+    # The tenants in which mixed rows have had to wait. The others are spared the search for such rows.
+    _mixed_tenants: set[str] = field(default_factory=set)
     _loaded_stamp: str | None = None
     _recorded: set[str] = field(default_factory=set)
 
@@ -106,7 +108,8 @@ class SyncTarget:
                 entities.update(
                     unqualified(each, tenant) for each in self._due_under(f":{tenant}/", BATCH_SIZE - len(entities))
                 )
-            ordered = with_mixed(replace(self.database, tenant=tenant), entities) if self._is_loaded() else entities
+            has_mixed = tenant in self._mixed_tenants and self._is_loaded()
+            ordered = with_mixed(replace(self.database, tenant=tenant), entities) if has_mixed else entities
             changed += sum(self._deliver(tenant, sorted(each)) for each in batches(ordered))
             if time.monotonic() > deadline:
                 break
@@ -149,6 +152,8 @@ class SyncTarget:
             self._unreadable.pop(kind, None)
         if result is None or not result.marked:
             return 0
+        if any(stage.is_mixed for stage in result.waiting.values()):
+            self._mixed_tenants.add(tenant)
         self.record_tenant(tenant)
         return len(result.differences)
 
