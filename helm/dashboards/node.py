@@ -251,7 +251,7 @@ _LIMITS = PanelRow(
         Panel(
             "Key file: invalid",
             "0.",
-            "1: the node keeps its previous keys, revoked ones too. Its log names the faulty line.",
+            "1: new keys and changes of roles don't apply. Its log names the faulty line.",
             (PanelQuery("ringward_key_file_invalid{<nodes>}", "{{instance}}"),),
             highest=1,
         ),

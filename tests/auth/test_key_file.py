@@ -152,6 +152,59 @@ async def test_an_invalid_file_is_parsed_once_and_reported_each_time_it_returns(
     assert parse.call_count == 2
 
 
+LEAKED = "another-secret-of-enough-length"
+LEAKED_DIGEST = sha256(LEAKED.encode()).hexdigest()
+
+
+async def reloaded(path, keys, text, *, times):
+    path.write_text(text)
+    for _ in range(times):
+        await keys._reload(KeyFileSettings(path))
+
+
+@pytest.mark.parametrize("field", [f"sha256: {LEAKED_DIGEST.upper()}", f"key: '{LEAKED}'"])
+@pytest.mark.parametrize("typo", [("check", "chek"), ("007]", "007")])
+@pytest.mark.parametrize("is_commented_out", [False, True])
+async def test_a_removed_key_is_revoked_although_the_file_has_a_typo(path, field, typo, is_commented_out):
+    entry = f"- {{name: leaked, {field}, roles: [read], tenants: [acme]}}\n"
+    path.write_text(FILE + entry)
+    keys = Keys(file=KeyFileSettings(path))
+    leaked, shop = keys.known(f"Bearer {LEAKED}"), keys.known(f"Bearer {SECRET}")
+
+    await reloaded(path, keys, FILE.replace(*typo) + (f"# {entry}" if is_commented_out else ""), times=2)
+    assert keys.is_file_invalid
+    assert (keys.known(f"Bearer {LEAKED}"), leaked.is_revoked) == (None, True)
+    assert (keys.known(f"Bearer {SECRET}"), shop.is_revoked) == (shop, False)
+
+    await reloaded(path, keys, FILE + entry, times=1)
+    assert keys.known(f"Bearer {LEAKED}").name == "leaked"
+
+
+@pytest.mark.parametrize(
+    ("text", "times"),
+    [
+        pytest.param(FILE + "- name: lea", 1, id="half-written"),
+        pytest.param("", 3, id="empty"),
+        pytest.param("server: {host: localhost}\n", 3, id="another file"),
+    ],
+)
+async def test_a_file_that_is_no_finished_edit_revokes_no_key(path, text, times):
+    path.write_text(f"{FILE}- {{name: other, key: {LEAKED}, roles: [read], tenants: [acme]}}\n")
+    keys = Keys(file=KeyFileSettings(path))
+    await reloaded(path, keys, text, times=times)
+    assert keys.is_file_invalid
+    assert [keys.known(f"Bearer {key}").name for key in (SECRET, LEAKED)] == ["shop", "other"]
+
+
+async def test_an_invalid_file_keeps_a_key_that_is_not_one_word(path):
+    text = f"{FILE}- {{name: other, key: 'a key with blanks, and a # in it', roles: [read], tenants: [acme]}}\n"
+    path.write_text(text)
+    keys = Keys(file=KeyFileSettings(path))
+    await reloaded(path, keys, text.replace("check", "chek"), times=2)
+    assert keys.known("Bearer " + SECRET)
+    assert keys.has_key("other")
+
+
 def test_commands_create_rotate_and_revoke_keys(path):
     first = run(path, "create", "ops", "--role", "admin", "--tenant", "*").stdout.strip()
     assert first not in path.read_text()

@@ -469,7 +469,7 @@ groups:
           severity: warning
         annotations:
           summary: A Ringward node cannot use its key file
-          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} keeps its previous keys, so revocations have no effect."
+          description: "{{ $labels.instance }} of {{ $labels.job }} {{ $labels.namespace }} ignores new keys, and changes of roles and tenants."
           runbook_url: docs/reference/alerts.md#ringwardkeyfileinvalid
 
       - alert: RingwardLogLinesLost

@@ -11,7 +11,7 @@ from hashlib import pbkdf2_hmac
 import structlog
 
 from ringward.auth.authenticator import Authenticator, NoAuthentication, bearer_token, digest_of
-from ringward.auth.key_file import NamedKey, parse_keys, read_key_file
+from ringward.auth.key_file import NamedKey, parse_keys, read_key_file, remaining_keys
 from ringward.auth.revocations import Revocations
 from ringward.auth.settings import AuthSettings, InsightSettings, KeyFileSettings, OidcSettings
 from ringward.model.caller import ALL_ROLES, UNSCOPED_ROLES, Caller, TenantScope, granted_roles
@@ -61,8 +61,10 @@ class Keys:
         self._named: dict[NamedKey, Caller] = {}
         self._tokens = tokens
         self._file = file
-        self._content = b""
+        self._content = b""  # the last content that was valid
+        self._is_reduced = False  # whether an invalid file has revoked some keys of that content
         self._rejected: bytes | None = None  # the last content that was invalid, so that it is not parsed again
+        self._is_rejected_searched = False
         self.file_error = ""
         self.revocations = Revocations()
         if file is not None:
@@ -126,24 +128,39 @@ class Keys:
     async def _reload(self, file: KeyFileSettings) -> None:
         """Load the file's keys if they have changed.
 
-        If the file is invalid, keep the current keys and log the reason once.
+        If the file is invalid, log the reason once, and keep the current keys, except those that it no longer has.
         """
         try:
             content = await asyncio.to_thread(read_key_file, file.path)
             if content == self._rejected:
+                # Only now that it has been read twice: the first read may have met a file that was half written.
+                await self._revoke_removed(content)
                 return
-            if content != self._content:
+            if content != self._content or self._is_reduced:
                 # Mark the content as rejected first; the mark is cleared below unless parsing raises.
                 self._rejected = content
+                self._is_rejected_searched = False
                 self._replace_named(await asyncio.to_thread(self._parse, file, content))
                 self._content = content
+                self._is_reduced = False
                 log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
             self._rejected = None
             self.file_error = ""
         except Misconfigured as error:
             if self.file_error != str(error):
                 self.file_error = str(error)
-                log.error("the key file cannot be used; the previous keys stay valid", error=str(error))  # noqa: TRY400
+                log.error("the key file cannot be used; new keys and roles don't apply", error=str(error))  # noqa: TRY400
+
+    async def _revoke_removed(self, invalid: bytes) -> None:
+        """Revoke the keys that were removed from an invalid file, so that a typo can't keep a leaked key valid."""
+        if self._is_rejected_searched:
+            return
+        self._is_rejected_searched = True
+        keys = await asyncio.to_thread(remaining_keys, list(self._named), valid=self._content, invalid=invalid)
+        if count := len(self._named) - len(keys):
+            self._replace_named(keys)
+            self._is_reduced = True
+            log.warning("keys that the invalid key file no longer has were revoked", keys=count)
 
     def _parse(self, file: KeyFileSettings, content: bytes) -> Sequence[NamedKey]:
         keys = parse_keys(content, name=str(file.path))

@@ -33,7 +33,7 @@ def key_findings(authenticator: Authenticator) -> Iterator[ClusterFinding]:
         yield ClusterFinding(
             severity="degraded",
             kind="key_file_invalid",
-            text="the key file cannot be used, so revoked keys stay valid and new ones don't work",
+            text="the key file cannot be used, so new keys don't work and changes of roles and tenants don't apply",
             cause=authenticator.file_error,
             advice="Correct authn.keys_file. Until then, the node cannot restart either.",
         )

@@ -75,7 +75,7 @@ def declare_admission(metrics: Metrics, admission: AdmissionControl) -> None:
     )
     metrics.gauge(
         "ringward_key_file_invalid",
-        "1 while the file of named keys cannot be used, so that its previous keys stay valid.",
+        "1 while the file of named keys cannot be used, so that new keys and roles don't apply.",
         lambda: isinstance(admission.authenticator, Keys) and admission.authenticator.is_file_invalid,
     )
     metrics.gauge(
