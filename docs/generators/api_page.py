@@ -70,20 +70,20 @@ on the [setting](configuration.md) `service.watch.enabled`. To read decisions, t
 [decision log](../guides/decision-log.md). In the examples of `past`, `undo` and `cascade/apply`, replace the time, the
 request id and the plan id with values from your own node.
 
-- **Authentication.** If the node [requires a key](../guides/secure-a-node.md) or an OIDC token, send it in the header
+- **Authentication.** If the node [requires a key](../guides/security.md) or an OIDC token, send it in the header
   `Authorization`, as in the example above, or as gRPC metadata. The section of each call names the
-  [role](security.md#roles) that the caller needs.
+  [role](../guides/security.md#roles) that the caller needs.
 - **Fields.** A field that is left out counts as empty. In gRPC, the parameters of the path are fields of the request.
   In JSON, an int64 or uint64 is a string, and a date-time has the form `2030-01-31T12:00:00Z`. See also
   [valid ids](compatibility.md#ids-and-names) and [limits](limits.md).
 - **Names.** Write the names of JSON fields as this page shows them: `page_size`, not `pageSize`. Send all fields in the
   body, because no call reads the query string. Put the values that your schema's rules read into `context.data`. See
   [unknown fields](#unknown-fields) for what happens if you send a field that the call does not have.
-- **Consistency.** A data write returns a [snap token](../design/consistency.md#snap-tokens), a string that names the
+- **Consistency.** A data write returns a [snap token](consistency.md#snap-tokens), a string that names the
   state of the data (the *snapshot*) just after that write. A call without a snap token sees every acknowledged write.
   So does a check or a lookup with a token, unless it has the header `ringward-at-snapshot: true`. A read with a token
   shows the token's snapshot. With the header `ringward-max-staleness`, a call
-  [accepts stale answers](../design/consistency.md#accept-stale-answers).
+  [accepts stale answers](consistency.md#accept-stale-answers).
 - **Pages.** To get the next page of a list, repeat the request with the `continuous_token` of the response. The token
   is empty on the last page.
 - **Streams.** Over REST, each message is one line, `{"result": …}`. If a stream fails after it has begun, the HTTP

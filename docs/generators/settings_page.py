@@ -42,7 +42,7 @@ database:
 - **Placeholders** such as `${{TOKEN}}` are not expanded. In a key or a database URI, a placeholder is an error.
 - **Environment**: an unknown variable that begins with `{ENV_PREFIX}` is an error, and an empty variable counts as not
   set. An empty flag does override the file. Either is an error if it
-  [would leave the node open](security.md#checks-at-start).
+  [would leave the node open](../guides/security.md#checks-at-start).
   A node ignores [the variables that point client commands at a node](commands.md#choose-the-node), such as
   `{ENV_PREFIX}ADDRESS`. You can also write each variable with the prefix `{COMPATIBLE_ENV_PREFIX}`. If a variable is
   set with both prefixes, the `{ENV_PREFIX}` value applies. Telemetry also reads
@@ -62,8 +62,8 @@ database:
 - **Lists** are separated by commas. In the file, you can also write a YAML list. On the command line, you can also
   repeat the flag for each item.
 
-A [snap token](../design/consistency.md#snap-tokens) is a string that a write returns, and that names the state of the
-data just after that write. The [tenant index](../design/scaling.md#the-tenant-index) is a node's in-memory copy of the
+A [snap token](consistency.md#snap-tokens) is a string that a write returns, and that names the state of the
+data just after that write. The [tenant index](scaling.md#the-tenant-index) is a node's in-memory copy of the
 relationships and attributes. The [glossary](glossary.md) explains further terms.
 """
 

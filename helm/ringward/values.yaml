@@ -83,7 +83,7 @@ cluster:
   # are never forwarded to another zone, but each zone caches its own copy of the answers. `zone.from` must not be `none`.
   scope: cluster
   # Which checks a node forwards to the node that is responsible for them: only the `costly` ones, `all`, or with
-  # `auto` all until it is busy (when to choose which: ../../docs/design/scaling.md#forwarding).
+  # `auto` all until it is busy (when to choose which: ../../docs/reference/scaling.md#forwarding).
   forward: costly
   # Address family that nodes use among each other: IPv4 or IPv6.
   ipFamily: IPv4

@@ -230,7 +230,7 @@ async def test_a_collector_is_verified_only_by_the_ca_that_is_named_for_it(
 @pytest.mark.slow
 def test_the_certificates_of_the_manual_pass_the_strict_verification_of_other_programs(tmp_path: Path) -> None:
     require_program("openssl")
-    page = (Path(__file__).parents[2] / "docs/reference/security.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs/guides/security.md").read_text(encoding="utf-8")
     (recipe,) = re.findall(r"```sh\n(openssl req.*?)```", page, re.DOTALL)
     script = f"{recipe}openssl verify -x509_strict -CAfile nodes-ca.pem node.pem"
     done = subprocess.run(["sh", "-ec", script], cwd=tmp_path, capture_output=True, text=True, check=False)

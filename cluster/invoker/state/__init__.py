@@ -1,7 +1,7 @@
 """Chooses the database, snapshot and schema version at which a request is answered.
 
 By default, that state shows every write that was acknowledged before the call arrived. A call gets an older one only
-through a snap token or a staleness bound (docs/design/consistency.md). Start at state.py.
+through a snap token or a staleness bound (docs/reference/consistency.md). Start at state.py.
 
     state.py              the rules, as functions without I/O
     offers.py             the terms on which a request is forwarded

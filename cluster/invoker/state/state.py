@@ -1,7 +1,7 @@
 """Chooses the state at which a request is answered: database, snapshot and schema version.
 
 This module holds all rules about snap tokens, staleness, the read lease, starts and ends, erasure and forwarded calls
-(docs/design/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that ``choose_state`` names, and
+(docs/reference/consistency.md). It does no I/O: ``snapshot_resolver.py`` does the read that ``choose_state`` names, and
 calls it again. ``tests/cluster/invoker/state/test_state.py`` has the rules as tables.
 """
 

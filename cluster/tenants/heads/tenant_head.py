@@ -1,7 +1,7 @@
 """Defines what a node knows about a tenant at its last head read, and which calls may use that.
 
-Calls may accept older heads (docs/design/consistency.md). A head's age counts from the start of its read. A head from
-before a write that this node acknowledged is never accepted.
+Calls may accept older heads (docs/reference/consistency.md). A head's age counts from the start of its read. A head
+from before a write that this node acknowledged is never accepted.
 
 Once the next start or end of a tenant's timed relationships is *due*, a head is used only together with a time
 (docs/adr/0020). The database's clock decides what is due. Between reads, this node's clock bounds how far that clock

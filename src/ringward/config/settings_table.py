@@ -313,7 +313,12 @@ SETTINGS: tuple[Setting, ...] = (
         ValueKind.DURATION,
         "0s",
     ),
-    Setting("authn.oidc.valid_methods", "Signature methods accepted in tokens.", ValueKind.LIST, "RS256,HS256"),
+    Setting(
+        "authn.oidc.valid_methods",
+        "Signature methods accepted in tokens. HS256, HS384 and HS512 may be listed, but are never accepted.",
+        ValueKind.LIST,
+        "RS256,HS256",
+    ),
     Setting(
         "authn.oidc.clock_skew",
         "How far the issuer's clock may differ from the node's clock. A token is still accepted for this long after it "

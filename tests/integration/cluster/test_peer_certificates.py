@@ -11,7 +11,7 @@ from tests.support.programs import ROOT
 
 pytestmark = pytest.mark.extended
 
-PAGE = (ROOT / "docs/reference/security.md").read_text("utf-8")
+PAGE = (ROOT / "docs/guides/security.md").read_text("utf-8")
 RECIPE = PAGE.partition("## The peer port")[2].partition("```sh\n")[2].partition("```")[0]
 
 
