@@ -19,6 +19,7 @@ from ringward.model.errors import (
     InvalidRequest,
     StorageFailed,
     StorageReadOnly,
+    TablesMismatch,
     Unavailable,
 )
 from ringward.storage.postgres.row_security import ROW_SECURITY_FAULT
@@ -89,12 +90,15 @@ _POOLER_FULL = re.compile(r"no more connections allowed|client connections excee
 _REFUSED_OPTION = "refuses an option in its URI"
 _REFUSED_USER = "refuses the user or its password"  # a pooler may log in only at the first statement
 _NO_DATABASE = "does not have the database named in its URI"
+_MIGRATE = "unless you are rolling back, run `ringward migrate up`"
+
+_OF_OTHER_VERSION = (asyncpg.UndefinedTableError, asyncpg.UndefinedColumnError, asyncpg.UndefinedFunctionError)
 
 _FAILURES: tuple[tuple[type[BaseException], str], ...] = (
     (asyncpg.DiskFullError, "has no space left on its disk; free some, nothing was written"),
-    (asyncpg.UndefinedTableError, "lacks tables of this version; run `ringward migrate up`"),
-    (asyncpg.UndefinedColumnError, "has tables of another version; run `ringward migrate up`"),
-    (asyncpg.UndefinedFunctionError, "lacks functions of this version; run `ringward migrate up`"),
+    (asyncpg.UndefinedTableError, f"lacks tables of this version; {_MIGRATE}"),
+    (asyncpg.UndefinedColumnError, f"has tables of another version; {_MIGRATE}"),
+    (asyncpg.UndefinedFunctionError, f"lacks functions of this version; {_MIGRATE}"),
     (asyncpg.InvalidSchemaNameError, "has no tables; run `ringward migrate up`"),
     (asyncpg.InsufficientPrivilegeError, "refuses its user; grant it what docs/guides/postgres.md lists"),
     (asyncpg.InvalidAuthorizationSpecificationError, _REFUSED_USER),
@@ -217,10 +221,11 @@ def _store_error(error: BaseException, *, place: str, code: ErrorCode) -> Storag
     if isinstance(error, LoginFailed):
         return StorageFailed(f"the store {place} {error.predicate}", code)
     if getattr(error, "sqlstate", None) in _FENCES:
-        return StorageFailed(f"the store {place} has tables of an earlier version; run `ringward migrate up`", code)
+        return TablesMismatch(f"the store {place} has tables of an earlier version; {_MIGRATE}", code)
     cause = cause_of(error)
     if failure := _failure(error, cause):
-        return StorageFailed(f"the store {place} {failure} ({cause})", code)
+        failed = TablesMismatch if isinstance(error, _OF_OTHER_VERSION) else StorageFailed
+        return failed(f"the store {place} {failure} ({cause})", code)
     answer = error.__cause__ if isinstance(error, SessionRefused) else None
     for kind, text in _OUTAGES:
         if isinstance(error, kind) or isinstance(answer, kind):

@@ -48,6 +48,12 @@ class Site:
         assert result.exit_code == code, f"{command}: {result.output}"
         return result.stdout
 
+    def error_of(self, name, command):
+        """Return the message of a current command that calls a node and fails."""
+        result = CliRunner().invoke(main, [*split(command), "--address", self._addresses[name]])
+        assert result.exit_code == 2, f"{command}: {result.output}"
+        return " ".join(result.stderr.split())
+
     def run_released(self, command, *, calls_node=True):
         """Return the exit code and the output of a command of the last release."""
         target = f"--address={self._addresses['old']}" if calls_node else f"--database-uri={self.uri}"
@@ -236,3 +242,12 @@ def test_an_erasure_redacts_no_entry_of_the_release_in_place_of_a_moved_one(site
         site.run("new", "erase user:zoe --yes")
     after = site.sql("SELECT ARRAY(SELECT entry::text FROM ringward.entries AS entry)")
     assert ({*before} - {*after}, [each for each in after if "zoe" in each]) == (set(), [])
+
+
+def test_a_new_node_says_why_it_fails_during_a_rollback(site):
+    assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 0
+    for command in (f"data write {BEN}", f"data delete {ANN}", "history"):
+        assert "in a rollback, call a node of the earlier release" in site.error_of("new", command), command
+    site.expect("ann")
+    site.run("old", f"data write {BEN}")
+    site.expect("ann", "ben")

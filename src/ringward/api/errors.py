@@ -35,6 +35,7 @@ from ringward.model.errors import (
     OutsideSchema,
     PermissionDenied,
     StorageFailed,
+    TablesMismatch,
     Unauthenticated,
     Unavailable,
 )
@@ -118,6 +119,8 @@ def explanation_of(error: AuthzError) -> str:
 
     The text of a storage failure is for the operator: it names files, and goes only to the log.
     """
+    if isinstance(error, TablesMismatch):
+        return "the database lacks the tables of this node's release; in a rollback, call a node of the earlier release"
     if isinstance(error, StorageFailed):
         return "the store failed; the log of the node says why"
     return error.explain() if isinstance(error, InvalidSchema) else str(error)

@@ -286,6 +286,13 @@ class StorageFailed(AuthzError):
     """The store cannot do its work until somebody acts: a full disk, a corrupt file, a missing permission."""
 
 
+class TablesMismatch(StorageFailed):
+    """The database lacks the tables of this release, as after ``migrate down``.
+
+    It is not Unavailable, because a balancer would then drop a node that still answers checks.
+    """
+
+
 class Misconfigured(AuthzError):
     """The node's configuration cannot work, for example because a key does not match its certificate."""
 

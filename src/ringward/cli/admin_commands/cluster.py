@@ -182,5 +182,8 @@ def _describe(node: NodeClient) -> pb.DescribeClusterResponse:
     if not found.distributed:
         warn(f"the node at {node.address} is in no cluster: its distributed.enabled is off")
     elif not called.HasField("details"):
-        warn(f"{called.address} has not sent the nodes' weights, counters and peers; use a key for all tenants")
+        warn(
+            f"{called.address} has not sent the nodes' weights, counters and peers;"
+            " use a key for all tenants, and during an upgrade call an upgraded node"
+        )
     return found

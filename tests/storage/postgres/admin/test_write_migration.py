@@ -251,7 +251,7 @@ async def test_a_node_that_meets_the_lease_fence_after_the_way_back_is_not_calle
     async with opened(database) as store, connected(database) as sql:
         await sql.execute("UPDATE ringward.horizon SET lease_ms = 20, wait_ms = 20")
         await migrations(database).down()
-        with pytest.raises(StorageFailed, match=r"has tables of an earlier version; run `ringward migrate up`$"):
+        with pytest.raises(StorageFailed, match=r"has tables of an earlier version; unless you are rolling back"):
             await store.bundles.write("t1", [Bundle("empty", (), ())])
 
 
