@@ -41,8 +41,8 @@ with engine.begin() as connection:
 def take_over(stack, ringward_client, ringward_address, ringward_tenant):
     """Has a release set up a database, and returns today's outbox and base for it."""
 
-    def take_over(release, engine, columns="b"):
-        command = ["-c", APPLICATION_CODE, str(engine.url), ringward_address, ringward_tenant, columns]
+    def take_over(release, engine, columns="b", code=APPLICATION_CODE):
+        command = ["-c", code, str(engine.url), ringward_address, ringward_tenant, columns]
         done = run_python(*command, source=APPLICATION, cwd=source_of(release), env={"PYTHONPATH": "sdk/python"})
         assert done.returncode == 0, done.stderr
         outbox = Outbox(ringward_client, engine, base := folders(columns))
@@ -71,6 +71,18 @@ def test_the_triggers_of_0_9_0_work_without_a_renewal(engine, take_over, ringwar
     base.metadata.create_all(engine)
     assert outbox.status() == (0, 0, {})  # a renewal would have left a mark
     run(engine, "UPDATE folders SET b = 'cy'")
+    assert stored(ringward_client) == {"folder:1#owner@user:cy"}
+
+
+@pytest.mark.slow
+def test_after_a_rollback_0_9_0_delivers_the_marks_that_wait_for_a_stage(engine, take_over, ringward_client):
+    take_over("0.9.0", engine)[0].deliver()
+    with engine.begin() as connection:
+        connection.exec_driver_sql("CREATE INDEX ringward_outbox_stage ON ringward_outbox (due_at, changed_at)")
+        connection.exec_driver_sql("UPDATE folders SET b = 'cy'")
+        assert connection.exec_driver_sql("UPDATE ringward_outbox SET due_at = -2").rowcount
+    assert stored(ringward_client) == {ANN}
+    take_over("0.9.0", engine, code=APPLICATION_CODE.partition("with engine")[0] + "outbox.deliver()")
     assert stored(ringward_client) == {"folder:1#owner@user:cy"}
 
 
