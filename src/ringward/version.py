@@ -10,7 +10,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 # Not read from the metadata, which is stale in an editable installation after a `git pull`.
-_VERSION = "0.9.0"
+_VERSION = "0.10.0"
 
 
 def installed_version() -> str:

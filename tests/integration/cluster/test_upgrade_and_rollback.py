@@ -1,6 +1,6 @@
 """Three nodes go from the last release to the current code and back, one at a time and under load, and lose nothing.
 
-The steps are those of docs/reference/upgrades.md. The read lease is on throughout, and so is a rename of the
+The steps are those of docs/guides/upgrades.md. The read lease is on throughout, and so is a rename of the
 relation that the load grants. Temporary grants start and end. The old release first gives another tenant a long past.
 """
 
