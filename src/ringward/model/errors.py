@@ -20,6 +20,7 @@
     ├── Unavailable           the caller may retry the same request
     │   └── StorageReadOnly   … the server that should take writes refuses them
     ├── StorageFailed         the operator must act: disk full, file corrupt
+    │   └── TablesMismatch    … migrate the database, or finish a rollback
     └── Misconfigured         the operator must change the node's configuration
         └── RulesUnavailable  … or install the CEL library
 
