@@ -1,7 +1,8 @@
 """Configures Sphinx to build the repository's Markdown pages into a static site; `make docs` runs it.
 
 The source folder is the root of the repository, so links work the same on the site and in the repository. The
-navigation is read from the index of the manual, docs/README.md. A page that the index lacks fails the build.
+navigation is read from lists of links: docs/README.md has the chapters, each chapter has its pages, and CONTRIBUTING.md
+has the pages for contributors. A page that no list has fails the build.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
 
 _ROOT = Path(__file__).parents[2]
+_LIST_ITEM = re.compile(r"^(?:-|\d+\.) \[.*", re.MULTILINE)
 _PAGE_LINK = re.compile(r"\]\(([\w./-]+)\.md\)")
 
 project = "Ringward"
@@ -78,18 +80,24 @@ def setup(app: Sphinx) -> None:
 
 
 def _add_navigation(_: Sphinx, page: str, source: list[str]) -> None:
-    """Append a hidden table of contents to the root page and to the index of the decision records."""
-    if page == "docs/adr/README":
-        source[0] += _toctree(_PAGE_LINK.findall(source[0]))
-    elif page == root_doc:
-        source[0] += _toctree(["docs/README"])
-        for section in (_ROOT / "docs/README.md").read_text("utf-8").split("\n## ")[1:]:
-            pages = [posixpath.normpath(f"docs/{name}") for name in _PAGE_LINK.findall(section)]
-            source[0] += _toctree(pages, f":caption: {section.splitlines()[0]}")
+    """Append a hidden table of contents to the root page, and to each page that lists other pages."""
+    chapters = _listed_pages("docs/README")
+    if page == root_doc:
+        source[0] += _toctree(["docs/README", *chapters])
+        source[0] += _toctree(["CHANGELOG", "CONTRIBUTING", "SECURITY"], ":caption: Project")
+    elif page in {*chapters, "CONTRIBUTING", "docs/adr/README"}:
+        source[0] += _toctree(_listed_pages(page))
+
+
+def _listed_pages(page: str) -> list[str]:
+    """Return the pages that a page links to in those list items that begin with a link."""
+    items = _LIST_ITEM.findall((_ROOT / f"{page}.md").read_text("utf-8"))
+    folder = posixpath.dirname(page)
+    return [posixpath.normpath(posixpath.join(folder, name)) for item in items for name in _PAGE_LINK.findall(item)]
 
 
 def _toctree(pages: list[str], *options: str) -> str:
-    return "\n".join(["", "```{toctree}", ":hidden:", *options, "", *pages, "```", ""])
+    return "\n".join(["", "```{toctree}", ":hidden:", *options, "", *(f"/{page}" for page in pages), "```", ""])
 
 
 def _add_home_page(app: Sphinx, error: Exception | None) -> None:

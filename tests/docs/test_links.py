@@ -62,8 +62,15 @@ def test_pages_named_in_source_and_messages_exist() -> None:
     ] == []
 
 
-def test_an_index_links_to_every_page() -> None:
-    indexes = [ROOT / "README.md", ROOT / "docs/README.md", ROOT / "docs/adr/README.md"]
-    linked = {index.parent / path for index in indexes for path, _ in _LINK.findall(prose(index))}
-    pages = files(".md", folder=ROOT / "docs")
-    assert [str(page.relative_to(ROOT)) for page in pages if page not in linked] == []
+def linked_from(page: Path) -> list[Path]:
+    return [page.parent / path for path, _ in _LINK.findall(prose(page))]
+
+
+def test_one_chapter_or_a_list_for_contributors_has_every_page() -> None:
+    first = ROOT / "docs/README.md"
+    chapters = linked_from(first)
+    in_chapters = [page for chapter in chapters for page in linked_from(chapter)]
+    assert len(in_chapters) == len(set(in_chapters))
+    for_contributors = linked_from(ROOT / "CONTRIBUTING.md") + linked_from(ROOT / "docs/adr/README.md")
+    listed = {first, *chapters, *in_chapters, *for_contributors}
+    assert [str(page.relative_to(ROOT)) for page in files(".md", folder=ROOT / "docs") if page not in listed] == []
