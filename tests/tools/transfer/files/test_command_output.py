@@ -126,8 +126,8 @@ def test_an_unknown_key_of_a_response_stops_the_import(tenant, value, column):
     [
         printed(response("s1", "user:zoe", optionalCaveat={"caveatName": "other"})),
         printed(response("s1", "user:zoe", optionalExpiresAt="soon")),
-        "shed:s1 opener user:zoe[other]",
-        "shed:s1 opener user:zoe revoked",
+        "shed:s1 opener user:zoe[other]\n",
+        "shed:s1 opener user:zoe revoked\n",
     ],
 )
 def test_a_limit_that_cannot_be_kept_rejects_its_row(tenant, line):
@@ -135,6 +135,35 @@ def test_a_limit_that_cannot_be_kept_rejects_its_row(tenant, line):
     tenant("import", file(first + line), code=1)
     tenant("import", "rows.rejected.csv", code=1)
     assert stored(tenant) == ["shed:s9#opener@user:ann"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "shed:s2 opener user:lee",
+        "shed:s1 opener user:zoe\nshed:s2 opener user:lee",
+        "shed:s1 opener user:zoe\r\nshed:s2 opener user:lee[expir",
+        "shed:s1 opener user:zoe\nshed:s2",
+        "shed:s1#opener@user:zoe\nshed:s2 opener club:c1",
+    ],
+)
+def test_zeds_text_is_refused_if_it_ends_within_a_line(tenant, text):
+    line = text.count("\n") + 1
+    assert f"rows:{line}: the last line has no newline" in tenant("import", file(text), code=2).stderr
+    assert "the last line has no newline" in tenant("import", "-", stdin=text, code=2).stderr
+    assert stored(tenant) == []
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "shed:s1#opener@user:zoe\nshed:s2#opener@user:lee",
+        "shed:s1 opener user:zoe\nshed:s2#opener@user:lee",
+        "shed:s1 opener user:zoe\nshed:s2 opener user:lee\n  ",
+    ],
+)
+def test_other_text_needs_no_last_newline(tenant, text):
+    assert "2 read, 2 written" in tenant("import", file(text)).stderr
 
 
 def test_templates_may_name_the_nested_keys_of_a_response(tenant):

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Any
 
@@ -20,6 +21,7 @@ NESTED_ZED_COLUMNS = ("relationship_", "resource_object", "subject_object")
 """How the columns of SpiceDB's JSON begin if it is read like any other JSON."""
 
 _ZED_LINE = re.compile(r"([^\s:#@$]++:[^\s#@$]++)[ \t]++(\w++)[ \t]++([^\s:]++:[^\s\[]++(?:\[.*\])?)", re.DOTALL)
+_OWN_LINE = re.compile(r"\S*[#$]")
 _KETO_TABLE = re.compile(r"\s*NAMESPACE\s+OBJECT( ID)?\s+RELATION NAME\s+SUBJECT\s")
 _ZED_TOKENS = ("readAt", "afterResultCursor")
 _MAX_DEPTH = 5
@@ -31,6 +33,19 @@ def with_separators(text: str) -> str:
     """Return ``doc:1#viewer@user:ann`` for zed's ``doc:1 viewer user:ann``, and any other text as it is."""
     found = _ZED_LINE.fullmatch(text)
     return f"{found[1]}#{found[2]}@{found[3]}" if found else text
+
+
+def unfinished_zed_line(lines: Iterable[str]) -> int | None:
+    """Return the number of the last line if that is zed's and lacks the newline with which zed ends every line.
+
+    Such a line may look whole although it has lost its caveat, its expiration or the end of its subject. Too little
+    may be left of it to recognize, so the line before it counts too. A line in Ringward's form needs no newline.
+    """
+    ending = deque(enumerate(lines, 1), maxlen=2)
+    number, last = ending[-1] if ending else (0, "")
+    if last.endswith(("\n", "\r")) or not last.strip() or _OWN_LINE.match(last.lstrip()):
+        return None
+    return number if any(_ZED_LINE.match(text.lstrip()) for _, text in ending) else None
 
 
 def zed_columns(value: Mapping[str, Any]) -> list[tuple[str, Any]] | None:

@@ -15,7 +15,7 @@ from ringward.tools.documents.documents import UnusableFile, refuse_secrets
 from ringward.tools.documents.not_json import wrapped_json_problem
 from ringward.tools.documents.text_file import TextFile
 from ringward.tools.transfer.files.columns import Cells, column_name, references_in
-from ringward.tools.transfer.files.command_output import keto_table_problem
+from ringward.tools.transfer.files.command_output import keto_table_problem, unfinished_zed_line
 from ringward.tools.transfer.files.condition_cells import parse_limited_item
 from ringward.tools.transfer.files.json_file import JsonMapper
 from ringward.tools.transfer.files.reading import FileReader, ReadContext
@@ -168,6 +168,12 @@ class TableFile(FileReader):
                 # An export that was cut inside of a relationship begins like a list of relationships in text form.
                 JsonMapper(self._context).check(((line, cells[0]) for line, cells in rows), place)
                 return ()
+            if layout.delimiter == _NO_DELIMITER and (line := unfinished_zed_line(lines)):
+                raise UnusableFile(
+                    f"{place}:{line}: the last line has no newline, so zed's output seems to be cut off, and a caveat,"
+                    " an expiration or a ban may be missing; read the relationships again, or add the newline if the"
+                    " file is whole"
+                )
             if not mapper.unmapped:
                 return ()
             found: dict[int, UnmappedColumn] = {}
