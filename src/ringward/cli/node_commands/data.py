@@ -287,6 +287,7 @@ def delete(
     help="Also print the latest schema version, at first and when it changes. With --to, copy versions and bundles.",
 )
 @click.option("--once", is_flag=True, help="With --to and --since: end when all changes up to now are copied.")
+@click.option("--allow-rejected-bans", is_flag=True, help="With --to: go on even if a refused row may be a ban.")
 @output_option
 def watch(  # noqa: PLR0913 - one argument for each option
     node: NodeClient,
@@ -297,6 +298,7 @@ def watch(  # noqa: PLR0913 - one argument for each option
     relations: Sequence[str],
     schemas: bool,
     once: bool,
+    allow_rejected_bans: bool,
     output: str,
 ) -> None:
     """Print each relationship and attribute that is written (+) or deleted (-), until Ctrl-C.
@@ -308,8 +310,9 @@ def watch(  # noqa: PLR0913 - one argument for each option
     always one value on each line. To go on after a line, pass its `resume_token` to --since: its `snap_token` would
     skip the rest of its transaction.
 
-    --to skips and reports the rows that no schema version of the other node admits. With --schemas, that node gets each
-    version, with its id, before the rows that need it. It must have no version of its own.
+    --to skips and reports the rows that no schema version of the other node admits, but stops at one that may be a ban.
+    With --schemas, that node gets each version, with its id, before the rows that need it. It must have no version of
+    its own.
 
     Exit code: 130 after Ctrl-C and 0 after --once, or 1 if the copy of --to then differs; 2 on error.
     """
@@ -350,8 +353,17 @@ def watch(  # noqa: PLR0913 - one argument for each option
     if other == "":
         warn("--to is empty, so nothing is copied")
     if other:
-        _copy(node, other, snap_token=snap_token, schemas=schemas, once=once, show=show)
+        _copy(
+            node,
+            other,
+            snap_token=snap_token,
+            schemas=schemas,
+            once=once,
+            allows_rejected_bans=allow_rejected_bans,
+            show=show,
+        )
         return
+    warn_of_ignored("allow_rejected_bans", reason="without --to")
     # No type or relation has a wildcard in its name, so such a filter can never match.
     warn_of_wildcards(*types, *relations)
     for each in follow(node, snap_token, FeedRequest(entity_types=types, relations=relations, with_schemas=schemas)):
@@ -486,7 +498,14 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
 
 
 def _copy(
-    node: NodeClient, other: str, *, snap_token: str, schemas: bool, once: bool, show: Callable[[FeedResponse], None]
+    node: NodeClient,
+    other: str,
+    *,
+    snap_token: str,
+    schemas: bool,
+    once: bool,
+    allows_rejected_bans: bool,
+    show: Callable[[FeedResponse], None],
 ) -> None:
     """Copy each transaction and schema version to the other node and then show it, until interrupted or caught up.
 
@@ -498,7 +517,7 @@ def _copy(
         other, reason=node.access.reason, request_id=node.access.request_id, tenant=node.tenant
     ) as target:
         say_undo_on_write(target, second_node=other)
-        copier = ChangeCopier(node, target, with_schemas=schemas)
+        copier = ChangeCopier(node, target, with_schemas=schemas, allows_rejected_bans=allows_rejected_bans)
         position = CopyPosition(target, copier.ledger, snap_token or present_token(node))
         try:
             with position.verified():

@@ -326,8 +326,9 @@ def _import_one(
         if not given["keep_deletions"]:
             with source.warnings.muted():
                 run.verify_skipped_bans(source, rules, schema=target.schema, pace=given["pace"])
-        # A restore copies what its source stored, even if the schema here lacks a place for some of it.
-        allows_rejected_bans = given["allow_rejected_bans"] or isinstance(source, ExportFile)
+        # Under the export's own schema, a rejected ban had no effect at the source either.
+        has_own_schema = isinstance(source, ExportFile) and given["schema"] != "keep"
+        allows_rejected_bans = given["allow_rejected_bans"] or has_own_schema
         wanted = WriteOptions(given["calls"], given["pace"], dry_run, allows_rejected_bans)
         stages = _write_rows(run, source, rules, wanted, schema=target.schema, on_progress=on_progress)
     except UnusableFile as error:

@@ -1,5 +1,6 @@
-"""A copy of changes opens no window between two bans, and reports a ban that the target refuses."""
+"""A copy of changes opens no window between two bans, and stops at a ban that the target refuses."""
 
+import re
 import signal
 
 import pytest
@@ -36,10 +37,10 @@ def copy(source, target, monkeypatch):
         write_version(node, schema)
         command(node, "data", "write", OLD_GRANT, OLD_BAN)
 
-    def copy(*changes, code=0):
+    def copy(*changes, options=(), code=0):
         since, before = map(readable_snap_token, (source, target))
         command(source, "data", "apply", *changes)
-        result = catch_up(source, target, since, code=code)
+        result = catch_up(source, target, since, *options, code=code)
         commits = (each.changes.data_changes for each in follow_to_present(target, before, FeedRequest()))
         return result, [{str(item_of(change)) for change in each} for each in commits if each]
 
@@ -56,8 +57,34 @@ def test_a_transaction_with_a_refused_row_is_copied_bans_first(copy):
     assert "ban" not in result.stderr
 
 
-def test_a_refused_ban_is_reported_and_not_printed_as_copied(copy, target):
-    result, _ = copy(f"--write={GRANT}", "--write=shed:1#barred@crew:k#member", code=1)
+@pytest.mark.parametrize("ban", ["shed:1#barred@crew:k#member", "shed:1#evicted@user:zoe"])
+def test_a_refused_ban_stops_the_copy_before_the_grants_until_the_target_has_the_schema(copy, source, target, ban):
+    newer = SCHEMA.replace("permission open = opener", "relation evicted @user\npermission open = opener not evicted")
+    write_version(source, newer)
+    result, commits = copy(f"--write={GRANT}", f"--write={ban}", f"--delete={OLD_GRANT}", code=2)
+    assert commits == [{OLD_GRANT}]
+    assert "--allow-rejected-bans" in result.stderr
+    [since] = re.findall(r"to go on from here: --since (\S+)", result.stderr)
+    write_version(target, newer)
+    catch_up(source, target, since)
+    assert {GRANT, ban} <= {*rows_of(target)}
+
+
+def test_a_refused_ban_is_skipped_on_request_and_not_printed_as_copied(copy, target):
+    changes = f"--write={GRANT}", "--write=shed:1#barred@crew:k#member"
+    result, _ = copy(*changes, options=["--allow-rejected-bans"], code=1)
     assert result.stdout == f"+ {GRANT}\n"
     assert "1 of them may be bans, which have no effect there" in result.stderr
+    assert GRANT in rows_of(target)
+
+
+def test_a_restore_under_a_kept_schema_writes_no_grant_without_its_ban(source, target, tmp_path):
+    write_version(source, SCHEMA)
+    write_version(target, SCHEMA.replace(" @crew#member", ""))
+    command(source, "data", "write", GRANT, "shed:1#barred@crew:k#member")
+    command(source, "export", tmp_path / "acme.jsonl")
+    restore = ("import", tmp_path / "acme.jsonl", "--schema=keep")
+    assert "--allow-rejected-bans" in command(target, *restore, code=2).stderr
+    assert GRANT not in rows_of(target)
+    command(target, *restore, "--allow-rejected-bans", code=1)
     assert GRANT in rows_of(target)

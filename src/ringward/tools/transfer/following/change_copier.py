@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import filterfalse
 
 import grpc
 
@@ -50,6 +51,7 @@ class ChangeCopier:
 
     Args:
         with_schemas: Whether ``copy_schemas`` copies schema versions and bundles.
+        allows_rejected_bans: Whether to skip a refused row that may be a ban, as any other refused row is skipped.
 
     Attributes:
         ledger: Has the writes to the target.
@@ -61,11 +63,14 @@ class ChangeCopier:
         CallFailed: The target is unreachable, rejects the key, or has no schema for the tenant and gets none.
     """
 
-    def __init__(self, source: NodeClient, target: NodeClient, *, with_schemas: bool = False) -> None:
+    def __init__(
+        self, source: NodeClient, target: NodeClient, *, with_schemas: bool = False, allows_rejected_bans: bool = False
+    ) -> None:
         self.refused = 0
         self.refused_bans = 0
         self.waiting: dict[RelationTuple, Relationship] = {}
         self._skipped: set[RowKey] = set()  # what the target has refused of the current transactions
+        self._allows_rejected_bans = allows_rejected_bans
         self._source = source
         self._target = target = copying(target)
         self._caller = RetryingCaller(target)
@@ -110,7 +115,7 @@ class ChangeCopier:
         Copying them twice is harmless.
 
         Raises:
-            CallFailed: The target kept failing for about a minute.
+            CallFailed: The target kept failing for about a minute, or refuses a row that may be a ban.
             WritesLost: It has lost earlier writes.
         """
         changes = [(item_of(change), change.operation) for each in transactions for change in each.data_changes]
@@ -201,7 +206,10 @@ class ChangeCopier:
                 if error.code is grpc.StatusCode.NOT_FOUND:
                     self._look_for_rename()
                 raise
-            self._write(phase.written)
+            # The phases follow the target's schema, to which a ban that it lacks looks like a grant.
+            may_be_ban = self._renamed.may_be_ban
+            self._write([*filter(may_be_ban, phase.written)])
+            self._write([*filterfalse(may_be_ban, phase.written)])
 
     def _delete(self, items: Sequence[Stored], snap_token: str) -> None:
         bundled = []
@@ -255,12 +263,18 @@ class ChangeCopier:
                 self._pinned[shape_of(without_times(items[0]))] = version
                 return
         self.ledger.look_for_loss()  # the version that admits the item may be lost
-        self.refused += 1
         is_ban = self._renamed.may_be_ban(items[0])
-        self.refused_bans += is_ban
-        self._skipped.update(form.key for form in self._renamed.all_forms(items[0]))
         can_follow_schemas = self._is_ringward and not self._schemas
         hint = "; if it needs a newer schema, copy with --schemas" if can_follow_schemas else ""
+        if is_ban and not self._allows_rejected_bans:
+            raise CallFailed(
+                f"it refuses {items[0]}: {refusal}{hint}. The row may be a ban, so no further grant is copied; write a"
+                " schema that admits it there and go on, or skip it with --allow-rejected-bans",
+                grpc.StatusCode.FAILED_PRECONDITION,
+            )
+        self.refused += 1
+        self.refused_bans += is_ban
+        self._skipped.update(form.key for form in self._renamed.all_forms(items[0]))
         effect = ". It may be a ban, and has no effect there" if is_ban else ""
         _log.warning(f"{self._target.address} refuses {items[0]}: {refusal}{hint}{effect}")
 
