@@ -55,6 +55,20 @@ def test_a_piece_writes_nothing(target: NodeClient, lines: list[str], tmp_path: 
     assert not list(tmp_path.glob("*.rejected.csv"))
 
 
+def test_a_piece_with_only_permanent_rows_is_refused(source: NodeClient, target: NodeClient, tmp_path: Path) -> None:
+    for node in (source, target):
+        write_version(node, SCHEMA)
+    command(source, "data", "write", *(f"doc:{number}#viewer@user:ann" for number in range(350)), BAN)
+    command(source, "export", tmp_path / "whole.jsonl")
+    lines = (tmp_path / "whole.jsonl").read_text().splitlines(keepends=True)
+    # The last piece begins with a marker, and so looks like an export without its end.
+    for start, code, said in ((2, 1, PIECE), (150, 1, PIECE), (102, 2, "it is not whole")):
+        piece = saved(tmp_path, "".join(lines[start : start + 101]))
+        assert (said in command(target, "import", piece, code=code).stderr, rows_of(target)) == (True, ())
+    command(target, "import", tmp_path / "whole.jsonl")
+    assert len(rows_of(target)) == 351
+
+
 @pytest.mark.parametrize("form", ["gzip", "pipe", "dry run", "list", "cut in a line", "in a store"])
 def test_a_piece_is_refused_in_any_form(
     run: Run, target: NodeClient, lines: list[str], tmp_path: Path, form: str

@@ -7,6 +7,9 @@ that other formats need. An unknown header field is not an error.
 Git and editors change line ends. So the checksum is verified without blank lines and the white space around a line,
 and with a line feed after each. That hides no change of a value, since JSON escapes line ends inside of strings.
 
+Most rows are also valid in plain JSON files, which have no checksum. So a marker, a header with only the format,
+follows every hundredth row, and gives away a piece from the middle of a file. Older files have no markers.
+
 If any relationship has a start or an end, the trailer begins with their count and not with the checksum.
 """
 
@@ -40,12 +43,13 @@ from ringward.tools.documents.not_json import wrapped_json_problem
 from ringward.tools.documents.text_file import Emit, TextFile
 from ringward.tools.transfer.backup.catalog import parse_time
 from ringward.tools.transfer.backup.state import Omission, TenantState
+from ringward.tools.transfer.files.export_lines import MARKER
 from ringward.tools.transfer.files.reading import InputWarnings
 from ringward.tools.transfer.plain_rows import PlainBlock, plain_block
 from ringward.tools.transfer.source import Row, new_tuple, plain_relationship
 
-_FORMAT = "ringward-export-1"
-_START = f'{{"format": "{_FORMAT}"'
+_MARKER_LINE = json.dumps(MARKER)
+_START = _MARKER_LINE.removesuffix("}")
 _DEFINITIONS = ('{"format":', '{"schema":', '{"bundle":')  # how the lines that are not rows begin
 _DEFINITION_KEYS = frozenset(
     {"format", "tenant", "snap_token", "name", "created_at", "run", "gaps", "schema", "version", "bundle"}
@@ -54,6 +58,7 @@ _ROW_KEYS = frozenset({"timed", "entity", "attribute", "kind", "value"})
 _GAPS_OF_OLD_FILES = (Omission.REGISTRATION, Omission.SCHEMA_LAYOUT)  # assumed if the header has no "gaps"
 
 _WHITE_SPACE = " \t\r\n"  # that of JSON
+_ROWS_PER_MARKER = 100
 _LINES_AT_ONCE = 200
 _START_LENGTH = 11  # so many characters show the kind of a line
 
@@ -83,7 +88,7 @@ def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -
         digest.update(line.encode())
         emit(line)
 
-    header: dict[str, object] = {"format": _FORMAT, "tenant": state.id, "snap_token": state.snap_token}
+    header: dict[str, object] = {**MARKER, "tenant": state.id, "snap_token": state.snap_token}
     if state.registration:
         header |= {"name": state.registration.name, "created_at": state.registration.created_at.isoformat()}
     if run:
@@ -95,8 +100,10 @@ def write_export(state: TenantState, emit: Emit, run: ExportRun | None = None) -
     for bundle in state.bundles:
         emit_value({"bundle": json_format.MessageToDict(bundle)})
     counts = {"relationships": 0, "attributes": 0, "timed": 0}
-    for item in state.read_rows():
+    for number, item in enumerate(state.read_rows(), 1):
         emit_value(encode_row(item))
+        if number % _ROWS_PER_MARKER == 0:
+            emit_value(MARKER)
         if isinstance(item, Attribute):
             counts["attributes"] += 1
         elif item.period == ALWAYS:
@@ -146,7 +153,7 @@ class ExportFile:
         self._place = file.place
         self._file = file if file.path else self._copy_of(file)
         # Read the whole file once now, so that a wrong checksum is found before anything is imported.
-        lines = [each for each in self._verified_lines() if each[1].startswith(_DEFINITIONS)]
+        lines = [each for each in self._verified_lines() if _is_definition(each[1])]
         with self._decoding():
             header, *values = (self._parse(number, line, _DEFINITION_KEYS) for number, line in lines)
             self.run = ExportRun(**header["run"]) if "run" in header else None
@@ -259,6 +266,10 @@ class ExportFile:
             raise
         except (ValueError, KeyError, TypeError, AttributeError, InvalidRequest, json_format.Error) as error:
             raise UnusableFile(f"{self._place}: invalid export file: {error!r}") from error
+
+
+def _is_definition(line: str) -> bool:
+    return line.startswith(_DEFINITIONS) and line != _MARKER_LINE
 
 
 def _trailer(checksum: str, *, relationships: int, attributes: int, timed: int) -> str:

@@ -12,9 +12,12 @@ from typing import Any
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Relationship, parse_relationship
 
+MARKER = {"format": "ringward-export-1"}
+"""The start of the header, which an export repeats among its rows."""
+
 _SCHEMA_KEYS = frozenset({"schema", "version", "created_at"})
 _TRAILER_KEYS = frozenset({"sha256", "relationships", "attributes"})
-_TELLING_KEYS = frozenset({"schema", "bundle", "timed", "sha256"})
+_TELLING_KEYS = frozenset({"schema", "bundle", "timed", "sha256", "format"})
 
 
 def export_problem(value: Mapping[str, Any]) -> str:
@@ -35,6 +38,8 @@ def timed_relationship(value: Mapping[str, Any]) -> Relationship | None:
 
 
 def _kind_of_line(value: Mapping[str, Any]) -> str:
+    if value == MARKER:
+        return "a marker"
     if value.keys() == _SCHEMA_KEYS and "entity" in str(value["schema"]):
         return "a schema version"
     if value.keys() - {"timed"} == _TRAILER_KEYS:
