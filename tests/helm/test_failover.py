@@ -160,7 +160,7 @@ async def test_beyond_the_bound_a_node_is_alive_but_unready_and_recovers(
         ("gossip", {"extraEnv": [{"name": VARIABLE, "value": "1$(REST)"}]}, [UNKNOWN]),
         ("gossip", {"envFrom": [{"secretRef": {"name": "a"}}]}, [UNKNOWN]),
         ("gossip", {BOUND: "2m", "config__decisions": {"enabled": True, "sink": "postgres"}}, [ON]),
-        ("gossip", {BOUND: "2m", "config__decisions": {"enabled": True, "durable": True}}, [ON]),
+        ("gossip", {BOUND: "2m", "config__decisions": {"enabled": True, "durable": True, "sink": "file"}}, [ON]),
         (
             "gossip",
             {BOUND: "2m", "config__decisions": {"enabled": True, "durable": True, "sink": "postgres"}},

@@ -53,8 +53,8 @@ def test_notes_name_each_variable_whose_file_is_not_mounted(tmp_path: Path) -> N
 @pytest.mark.parametrize(
     ("values", "working_folder", "mounted"),
     [
-        (decisions(), "/decisions", "/decisions"),
-        (variables(PERMIFY_DECISIONS_ENABLED="1"), "/decisions", "/decisions"),
+        (decisions(sink="file"), "/decisions", "/decisions"),
+        (variables(PERMIFY_DECISIONS_ENABLED="1", PERMIFY_DECISIONS_SINK="file"), "/decisions", "/decisions"),
         (SOURCE, "/decisions", "/decisions"),
         (decisions(path="/decisions/a"), None, "/decisions"),
         (decisions(path="/data/a"), None, "/data"),
@@ -76,6 +76,13 @@ def test_the_log_gets_a_volume_only_if_it_needs_one(values: Object, working_fold
     mounts = {it["name"]: it["mountPath"] for it in release.node["volumeMounts"]}
     assert (release.node.get("workingDir"), mounts.get("ringward-decision-folder")) == (working_folder, mounted)
     assert ({"name": "ringward-decision-folder", "emptyDir": {}} in release.pod["volumes"]) == bool(mounted)
+
+
+@pytest.mark.parametrize("file", ["gossip", "one-node", "sidecar"])
+@pytest.mark.parametrize("values", [decisions(), variables(RINGWARD_DECISIONS_ENABLED="true")])
+def test_a_log_that_would_end_with_its_pod_must_be_chosen(file: str, values: Object) -> None:
+    with pytest.raises(Refused, match="the decision log would be lost"):
+        rendered(file, **values)
 
 
 @pytest.mark.parametrize(
@@ -135,8 +142,8 @@ def test_notes_warn_of_a_file_that_may_come_from_elsewhere(values: Object, warns
 @pytest.mark.parametrize(
     ("file", "values", "said"),
     [
-        ("gossip", decisions(), "NOTE: each node writes its decision log to /decisions/decisions.jsonl, which is lost"),
-        ("gossip", decisions(durable=True), "lost with its pod despite decisions.durable"),
+        ("gossip", decisions(sink="file"), "NOTE: each node writes its decision log to /decisions/decisions.jsonl"),
+        ("gossip", decisions(sink="file", durable=True), "lost with its pod despite decisions.durable"),
         ("gossip", decisions(path="/tmp/a"), "Kubernetes evicts a pod"),
         ("gossip", decisions() | SOURCE, "unless a variable from a Secret or ConfigMap overrides it"),
         ("gossip", decisions(sink="postgres"), None),

@@ -94,7 +94,11 @@ def test_a_node_starts_from_the_defaults_and_a_database(release: Release, tmp_pa
 @pytest.mark.parametrize(
     ("example", "values", "file"),
     [
-        ("aurora", {"config__decisions__enabled": True}, "ringward-decision-folder/decisions.jsonl"),
+        (
+            "aurora",
+            {"config__decisions": {"enabled": True, "sink": "file"}},
+            "ringward-decision-folder/decisions.jsonl",
+        ),
         ("sidecar", {"config__decisions": {"enabled": True, "path": "a/b"}}, "ringward-decision-folder/a/b"),
         ("aurora", {"config__decisions": {"enabled": True, "path": "~/log"}}, "ringward-decision-folder/log"),
         ("aurora", {"envFrom": [{"secretRef": {"name": "variables"}}]}, "ringward-decision-folder/decisions.jsonl"),

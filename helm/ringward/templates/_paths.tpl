@@ -47,8 +47,8 @@ absolute path. It has these further fields:
 {{/*
 The files that a node will miss, as a JSON object with the lists `problems` and `warnings`.
 
-A problem is a file without which the node cannot start. A file outside all mounts only gets a warning: it
-may be in the user's own image or come from a webhook.
+A problem is a file without which the node cannot start, or a decision log that the defaults would lose. A file outside
+all mounts only gets a warning: it may be in the user's own image or come from a webhook.
 */}}
 {{- define "ringward.file-findings" -}}
 {{- $problems := list -}}
@@ -63,6 +63,12 @@ may be in the user's own image or come from a webhook.
   {{- end -}}
 {{- else -}}
   {{- $written = append $written (set $decisions "instead" "/decisions/decisions.jsonl") -}}
+  {{- $sink := include "ringward.setting" (list . "decisions.sink" "") | fromJson -}}
+  {{- $given := include "ringward.setting" (list . "decisions.path" "") | fromJson -}}
+  {{- if and $decisions.isCertain (eq $decisions.path "/decisions/decisions.jsonl") $decisions.folder (not $sink.value) (not $given.value) -}}
+    {{- $instead := eq .Values.database.engine "sqlite" | ternary "config.decisions.path to /data/decisions.jsonl" "config.decisions.sink to postgres" -}}
+    {{- $problems = append $problems (printf "config.decisions: the decision log would be lost with its pod, as in an upgrade; set %s, or accept the loss with config.decisions.sink: file" $instead) -}}
+  {{- end -}}
 {{- end -}}
 {{- if eq .Values.database.engine "sqlite" -}}
   {{- $uri := include "ringward.setting" (list . "database.uri" "/data/ringward.db") | fromJson -}}
