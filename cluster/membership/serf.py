@@ -3,7 +3,7 @@
     serf://127.0.0.1:7373                             an agent that is running already, by its RPC address
     serf://127.0.0.1:7373?agent=start&join=h1,h2      an agent that the node starts, keeps running, and stops at the end
 
-All options: docs/reference/membership.md.
+All options: docs/guides/membership.md.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from tests.support.programs import ROOT
 
 pytestmark = pytest.mark.extended
 
-SECTION = (ROOT / "docs/guides/membership.md").read_text("utf-8").split("### Three hosts")[1].split("\n## ")[0]
+SECTION = (ROOT / "docs/guides/membership.md").read_text("utf-8").split("## Three hosts")[1].split("\n## ")[0]
 PORTS = {"GRPC": "3478", "HTTP": "3476", "DISTRIBUTED": "5000"}
 
 

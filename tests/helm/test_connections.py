@@ -96,9 +96,9 @@ def test_notes_say_what_may_change_the_pool_size(values: Object, source: str, tm
     assert f"cannot tell the pool's size, since {source}" in notes_of("gossip", tmp_path, **values)
 
 
-def test_notes_count_the_extra_connections_of_the_reference(tmp_path: Path) -> None:
-    page = (ROOT / "docs/reference/postgres.md").read_text(encoding="utf-8")
-    section = page.partition("## Extra connections")[2].partition("\n## ")[0]
+def test_notes_count_the_extra_connections_of_the_guide(tmp_path: Path) -> None:
+    page = (ROOT / "docs/guides/postgres.md").read_text(encoding="utf-8")
+    section = page.partition("### Extra connections")[2].partition("\n#")[0]
     extra = sum(map(int, re.findall(r"(\d+) \|$", section, re.MULTILINE)))
     assert f"and {extra} outside it" in notes_of("gossip", tmp_path)
 

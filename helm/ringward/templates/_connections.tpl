@@ -12,7 +12,7 @@
 {{- toJson $pool -}}
 {{- end }}
 
-{{/* What Helm's notes say about connections. docs/reference/postgres.md lists those outside the pools. */}}
+{{/* What Helm's notes say about connections. docs/guides/postgres.md lists those outside the pools. */}}
 {{- define "ringward.connection-notes" -}}
 {{- $pool := include "ringward.pool-size" . | fromJson -}}
 {{- $jobs := eq .Values.migrations.by "job" | ternary 1 0 -}}

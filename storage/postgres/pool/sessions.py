@@ -7,7 +7,7 @@ lack a required setting, which costs two more round trips. Nothing stays behind 
 a prepared statement.
 
 A pooler that accepts the options is recognised by the process id that it reports, which is not the server's.
-docs/reference/postgres.md lists the settings that are left to the operator.
+docs/guides/postgres.md lists the settings that are left to the operator.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Partitions the tables as docs/reference/postgres.md shows: same data, same names, one partition for each request."""
+"""Partitions the tables as docs/guides/postgres.md shows: same data, same names, one partition for each request."""
 
 from __future__ import annotations
 
