@@ -92,12 +92,14 @@ class Lookups:
     async def entities(self, request: EntitiesRequest, at: ResolvedRequest, *, about: int) -> Lookup:
         """Start a lookup of entities.
 
-        Iterating over its ids raises as ``engine.lookup.entities``.
+        Raises NotFound for a type of subjects that the schema lacks: no ban applies to such a subject, so a misspelt
+        type would list every public entity. Iterating over the ids raises as ``engine.lookup.entities``.
 
         Args:
             about: How many ids the caller expects to take.
         """
         request = await self._fitter.fit(request, at)
+        admit_subject_type(at.plan.schema, request.subject.type, request.subject.relation)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_entities(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -106,9 +108,11 @@ class Lookups:
     async def filter(self, request: FilterRequest, at: ResolvedRequest) -> ListFilter:
         """Return the condition of a list filter.
 
-        The state must be a head, since the caller filters its newest rows. Raises as ``filter_of``.
+        The state must be a head, since the caller filters its newest rows. Raises as ``filter_of``, and NotFound for a
+        type of subjects that the schema lacks.
         """
         request = await self._fitter.fit(request, at)
+        admit_subject_type(at.plan.schema, request.subject.type, request.subject.relation)
         memory = self.memory(at, request)
         assert at.tenant is not None, "a filter is made at a head"
         candidates = ColumnCandidates(

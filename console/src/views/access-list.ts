@@ -10,7 +10,6 @@ import {
   type Forecast,
   type Moment,
   type Paged,
-  type Ref,
   SOME_PATHS,
   type UnknownId,
 } from "../messages";
@@ -95,14 +94,6 @@ function subjectType(text: string): { type: string; relation?: string } {
 
 const subjectOf = (type: string, id: string) => refText({ ...subjectType(type), id });
 
-/** A lookup of entities takes a subject of an unknown type for a stranger. A lookup of subjects refuses that type. */
-async function requireSubjectType(query: AccessQuery, { type, relation }: Ref, signal: AbortSignal) {
-  const body = { ...commonFields(query), entity: { type: query.type, id: "_" }, subject_reference: { type, relation } };
-  await ask(query, "subjects", { ...body, page_size: 1 }, signal).catch((error) => {
-    if (hasStatus(error, Status.notFound)) throw error;
-  });
-}
-
 /** The given entity or subject, if it occurs nowhere. Only a key with the role `insight` finds that out. */
 export async function unknownId(query: AccessQuery, signal: AbortSignal): Promise<UnknownId | undefined> {
   const { type, entity = `${type}:*`, subject = subjectOf(type, "*") } = query;
@@ -131,7 +122,6 @@ export async function listAccess(
   const body = { ...common, subject: parseRef(subject, "subject"), entity_type: type };
   if (type.includes("#"))
     throw new ApiError(Status.invalid, `Write the type of entities without a relation, not as "${type}".`);
-  if (!token) await requireSubjectType(query, body.subject, signal);
   const page = await ask<Paged & { entity_ids: string[] }>(query, "lookup_entity", body, signal);
   const rows = page.entity_ids.map((id) => ({ subject, entity: `${type}:${id}`, isAllowed: true }));
   return { rows, everyone: false, next: page.continuous_token, moment: page.moment };

@@ -33,8 +33,10 @@ rule cleared(level integer) { double(level) <= context.data.clearance }
 async def ask(client):
     await client.write_schema(SCHEMA)
 
-    async def ask(*columns, permission="view", user="ann", snap_token="", **data):
-        metadata, subject = {"depth": 20, "snap_token": snap_token}, {"type": "user", "id": user}
+    async def ask(*columns, permission="view", user="ann", snap_token="", kind="user", **data):
+        subject_type, _, relation = kind.partition("#")
+        metadata = {"depth": 20, "snap_token": snap_token}
+        subject = {"type": subject_type, "id": user, "relation": relation}
         request = FilterRequest(
             tenant_id="t1", metadata=metadata, entity_type="doc", permission=permission, subject=subject
         )
@@ -54,6 +56,13 @@ async def test_filter_uses_columns_and_falls_back_to_ids(client, ask):
     assert await ask() == "id in [1, 2, 3] and not id in [4]"
     expected = "(parent in [f] or viewer@team#member in [t] or id in [2]) and not banned in [ann]"
     assert await ask("parent", "viewer@team#member", "banned", "level", snap_token=token) == expected
+
+
+@pytest.mark.parametrize(("kind", "meant"), [("usr", "user"), ("team#membr", "member")])
+async def test_a_subject_of_a_type_that_the_schema_lacks_is_refused(ask, kind, meant):
+    answer = await ask("banned", kind=kind)
+    assert answer.startswith("NOT_FOUND: ")
+    assert answer.endswith(f"did you mean '{meant}'?")
 
 
 async def test_a_second_subject_of_a_column_is_added_by_id_until_there_are_too_many(client, ask, monkeypatch):

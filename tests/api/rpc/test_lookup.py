@@ -184,6 +184,24 @@ async def test_unknown_names_are_refused(client: Client) -> None:
         assert refusal.value.details() == "ERROR_CODE_SCHEMA_NOT_FOUND"
 
 
+async def test_an_unknown_subject_type_cannot_list_what_its_subject_is_banned_from(
+    client: Client, channel: grpc.aio.Channel
+) -> None:
+    await client.write_schema(
+        "entity user {}\n"
+        "entity doc { relation banned @user  attribute public boolean  permission view = public not banned }"
+    )
+    await client.write("doc:a#banned@user:eve", attributes=["doc:a$public|boolean:true"])
+    assert await entities(client, subject="user:ann") == ("a", "")
+    with pytest.raises(grpc.aio.AioRpcError) as of_page:
+        await entities(client, subject="usr:eve")
+    with pytest.raises(grpc.aio.AioRpcError) as of_stream:
+        _ = [response async for response in stream(channel, entities_request("usr:eve"))]
+    for refusal in (of_page, of_stream):
+        assert refusal.value.code() is grpc.StatusCode.NOT_FOUND
+        assert "no entity type 'usr'; did you mean 'user'?" in explanation(refusal.value)
+
+
 async def test_a_stream_that_cannot_be_completed_ends_with_the_error(client: Client, channel: grpc.aio.Channel) -> None:
     await client.write("doc:a#owner@user:ann")
     with pytest.raises(grpc.aio.AioRpcError) as refusal:

@@ -70,10 +70,7 @@ class Asker:
             subject=_subject(asked),
             context=self.context,
         )
-        found = pages(self.node, "/base.v1.Permission/LookupEntity", request, pb.PermissionLookupEntityResponse)
-        first = next(found)
-        self.ensure_subject_type(asked)
-        for page in chain((first,), found):
+        for page in pages(self.node, "/base.v1.Permission/LookupEntity", request, pb.PermissionLookupEntityResponse):
             yield from (f"{asked.entity_type}:{entity_id}" for entity_id in page.entity_ids)
 
     def filter(self, asked: DataPattern, columns: Sequence[str]) -> FilterResponse:
@@ -87,9 +84,7 @@ class Asker:
             context=self.context,
             columns=columns,
         )
-        response = self.node.call("/ringward.v1.Lookup/Filter", request, FilterResponse)
-        self.ensure_subject_type(asked)
-        return response
+        return self.node.call("/ringward.v1.Lookup/Filter", request, FilterResponse)
 
     def subjects(self, asked: DataPattern) -> Iterator[str]:
         """Yield the subjects that have the permission on the entity, or a wildcard followed by its exceptions."""
@@ -131,8 +126,8 @@ class Asker:
             self.ensure_subject_type(RelationTuple(*entity, min(results), *subject))
         yield from sorted(name for name, result in results.items() if result == base_pb2.CHECK_RESULT_ALLOWED)
 
-    def ensure_subject_type(self, asked: RelationTuple | DataPattern) -> None:
-        """Raise CallFailed if the schema lacks the subject's type, which Permify's calls take for a stranger's.
+    def ensure_subject_type(self, asked: RelationTuple) -> None:
+        """Raise CallFailed if the schema lacks the subject's type, which a check takes for a stranger's.
 
         A lookup of subjects refuses such a type, and needs no further role as a read of the schema would.
         """
