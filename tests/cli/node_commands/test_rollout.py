@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-from datetime import UTC, datetime
 
 import grpc
 import pytest
 
 from ringward.cli.schema_commands.rollout import tenants
-from ringward.cli.schema_commands.rollout.common_schemas import CommonSchemas
-from ringward.storage.base import SchemaRecord
+from ringward.cli.schema_commands.rollout.shared_schema import why_not_shared
 from ringward.tools.client.connection import CallFailed
 from ringward.tools.transfer.backup.catalog import write_version
 from tests.support.programs import node
@@ -57,35 +55,29 @@ def fail(_client):
 
 
 @pytest.mark.parametrize(
-    ("histories", "target", "different"),
+    ("histories", "target", "is_shared"),
     [
-        pytest.param("1", "2", "", id="one tenant"),
-        pytest.param("1 1c", "2", "1c", id="two tenants"),
-        pytest.param("1 c", "2", "1 c", id="two unrelated tenants"),
-        pytest.param("12 12 1c 1c", "3", "12 1c", id="tie"),
-        pytest.param("1 1 1c 1c 1c", "2", "1c", id="slim majority"),
-        pytest.param("12 1c 1c 1c", "2", "1c", id="second run"),
-        pytest.param("2 c c c", "2", "c", id="second run without common history"),
-        pytest.param("2 2c 2c 2c", "2", "2c", id="customised after the rollout"),
-        pytest.param("12 1 1 1c", "2", "1c", id="canary"),
-        pytest.param("1c2 1 1 1 1c", "2", "1c", id="customised canary"),
-        pytest.param("121 1 1", "2", "", id="reverted canary"),
-        pytest.param("12 1 1 1c", "3", "12 1c", id="interrupted early"),
-        pytest.param("12 12 12 1 1c", "3", "1c", id="interrupted late"),
-        pytest.param("121 12 12 12c", "1", "12c", id="interrupted rollback"),
-        pytest.param("1212 121 121", "2", "", id="again after a rollback"),
-        pytest.param("12 121", "2", "121", id="one rolled back"),
-        pytest.param("123 123 1231", "4", "1231", id="one rolled far back"),
-        pytest.param("1212 1212 12121", "3", "12121", id="one rolled back as all once were"),
-        pytest.param("121 121 1212", "3", "1212", id="one returned to the reverted schema"),
-        pytest.param("121 121 121 12", "1", "", id="rollback interrupted late"),
-        pytest.param("1 1 1c1", "2", "", id="customisation removed"),
+        pytest.param("1", "2", True, id="one tenant"),
+        pytest.param("1 1 1c", "2", False, id="few customised"),
+        pytest.param("1 1c 1c", "2", False, id="most customised"),
+        pytest.param("1 1 1c1", "2", True, id="customisation removed"),
+        pytest.param("12 1 1", "2", True, id="interrupted"),
+        pytest.param("122 2 11", "2", True, id="interrupted, with a first schema and repeated writes"),
+        pytest.param("12 1 1", "3", False, id="after an abandoned canary"),
+        pytest.param("121 1 1", "2", True, id="after a reverted canary"),
+        pytest.param("12 1c 1c 1c", "2", False, id="second run"),
+        pytest.param("12 1c2 1c", "2", False, id="second run after one was overwritten"),
+        pytest.param("2 c c c", "2", False, id="second run without common history"),
+        pytest.param("2 2c 2c 2c", "2", False, id="customised after the rollout"),
+        pytest.param("12 12", "1", True, id="rollback"),
+        pytest.param("121 12 12", "1", True, id="interrupted rollback"),
+        pytest.param("1212 121 121", "2", True, id="again after a rollback"),
+        pytest.param("12 121", "2", False, id="one rolled back"),
+        pytest.param("1212 1212 12121", "2", False, id="one rolled back as all once were"),
     ],
 )
-def test_histories_decide_who_is_different(histories, target, different):
-    common = CommonSchemas(map(tuple, histories.split()), target)
-    found = {one for one in histories.split() if one[-1] != target and common.difference(tuple(one))}
-    assert found == set(different.split())
+def test_only_a_schema_that_all_tenants_share_is_replaced_unasked(histories, target, is_shared):
+    assert (not why_not_shared(map(tuple, histories.split()), target)) == is_shared
 
 
 def test_fingerprint_ignores_only_comments_and_layout():
@@ -110,24 +102,22 @@ def test_summary_comes_first_and_current_tenants_get_no_version(cli):
 
 
 @pytest.mark.slow
-def test_different_tenant_is_overwritten_only_on_request(cli):
+def test_different_tenant_is_overwritten_only_on_request(cli, tmp_path):
     cli("schema write - --tenant b", CUSTOM)
-    assert "different: tenant 'b'" in cli("schema diff - --all-tenants", V2, 4).stdout
+    (tmp_path / "old.perm").write_text(V1)
+    previous = f"--all-tenants --previous {tmp_path}/old.perm"
+    assert "different: tenant 'b'" in cli(f"schema diff - {previous}", V2, 4).stdout
     assert written(cli, V2, "--tenants b", 4) == []
-    assert written(cli, V2, code=4) == ["a", "c", "t1"]
-    assert written(cli, V2, code=4) == written(cli, V2, "--all-tenants --skip-different") == []
+    assert written(cli, V2, previous, 4) == ["a", "c", "t1"]
+    assert written(cli, V2, code=4) == written(cli, V2, f"{previous} --skip-different") == []
     assert written(cli, V2, "--all-tenants --overwrite-different") == ["b"]
 
 
-def test_newer_tenant_that_went_back_is_told_from_one_that_is_behind_by_the_times(cli, monkeypatch):
-    def versions(client):
-        times = {"c": (3, 4, 5), "t1": (1, 2, 3)}.get(client.tenant, (1, 2, 3, 4))
-        return [SchemaRecord(str(at), (V2, V1)[at % 2], datetime.fromtimestamp(at, UTC)) for at in times]
-
-    cli("tenant create d")
-    monkeypatch.setattr(tenants, "read_versions", versions)
-    shown = cli("schema write - --tenants c --tenants t1", V2, 2).stdout
-    assert "1 to be changed, 0 without a schema, 1 different\ndifferent: tenant 'c': rolled back" in shown
+def test_customised_schema_of_most_tenants_is_not_taken_for_the_common_one(cli):
+    for tenant in "ab":
+        cli(f"schema write - --tenant {tenant}", CUSTOM)
+    assert written(cli, V2, "--tenants ? --skip-different", 4) == []
+    assert cli("schema read --tenant a").stdout == CUSTOM
 
 
 @pytest.mark.slow
@@ -144,8 +134,9 @@ def test_many_different_tenants_get_a_short_list_and_a_command_that_helps(cli, t
         cli(f"schema write - --tenant {tenant}", V1)
     cli("schema write - --tenant signup", V2)
     result = cli("schema diff - --all-tenants", V2, 4)
-    assert "'i', 'j' and 2 more: no current tenant ever had this schema\n--output json names all" in result.stdout
-    assert "most of these tenants (12) share a schema" in result.stderr
+    assert "'i', 'j' and 2 more: the tenants with the new schema did not change to it from this one" in result.stdout
+    assert "--output json names all" in result.stdout
+    assert "name the schema to replace with --previous" in result.stderr
     command, _, name = result.stderr.splitlines()[-1].removeprefix("  ringward ").partition(" > ")
     (tmp_path / name).write_text(cli(command).stdout)
     assert written(cli, V2, f"--tenants ? --previous {tmp_path / name}") == list("abcdefghijkl")

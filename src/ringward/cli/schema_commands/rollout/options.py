@@ -41,7 +41,7 @@ def rollout_options[F: Callable[..., Any]](command: F) -> F:
             multiple=True,
             type=DOCUMENT_PATH,
             metavar="FILE|FOLDER",
-            help="The schema to replace in these tenants; else their histories decide. May be given often.",
+            help="The schema to replace; needed unless all tenants share one. May be given often.",
         ),
         click.option("--overwrite-different", is_flag=True, help="Include tenants whose schema differs from the rest."),
         click.option("--skip-different", is_flag=True, help="Leave such tenants out without exiting with 4."),

@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from functools import cache
 from itertools import chain
 from threading import Event
 from time import monotonic
@@ -24,9 +23,9 @@ from ringward.cli.node_commands.output import print_one
 from ringward.cli.progress import progress_bar
 from ringward.cli.schema_commands.findings import ORPHANS, needed_flags
 from ringward.cli.schema_commands.rollout import report
-from ringward.cli.schema_commands.rollout.common_schemas import ROLLED_BACK, CommonSchemas, late_rollbacks
 from ringward.cli.schema_commands.rollout.options import RolloutOptions
 from ringward.cli.schema_commands.rollout.report import Tenants, lines_of
+from ringward.cli.schema_commands.rollout.shared_schema import why_not_shared
 from ringward.cli.schema_commands.rollout.tenants import (
     UNUSABLE_SCHEMA,
     SchemaStatus,
@@ -87,15 +86,14 @@ class Rollout:
             # A script gets its JSON report also if the run fails or is interrupted.
             if self.output != "text":
                 print_one(report.report_value(tenants, pending, draft), "", self.output)
-        # If most selected tenants were left out with one schema, the histories have probably misjudged it. So this
-        # fails even with --skip-different, which would hide that the rollout has done little.
-        majority = _skipped_majority(tenants) if left_out and not self.options.previous else ()
-        if majority:
+        # Without --previous, no tenant with a schema was changed. --skip-different must not make that a success.
+        undecided = [one for one in different if one.history] if left_out and not self.options.previous else []
+        if undecided:
+            example = report.by_schema(undecided)[0][0]
             give_up(
-                f"most of these tenants ({len(majority)}) share a schema that was left out"
-                f"{', which --skip-different does not cover' if self.options.skip_different else ''}.\n"
-                "If that is the schema to replace, give its file with --previous. To get the file:\n"
-                f"  ringward schema read --tenant {shlex.quote(majority[0].id)} > previous.perm",
+                "name the schema to replace with --previous, since the tenants don't share one.\n"
+                "To get the file of the most frequent schema:\n"
+                f"  ringward schema read --tenant {shlex.quote(example.id)} > previous.perm",
                 code=DIFFERENT_TENANTS,
             )
         if left_out and not self.options.skip_different:
@@ -116,19 +114,18 @@ class Rollout:
             warn(f"{node.address} lists only tenants that were created: name any others with --tenant")
         visible = {tenant: TenantRollout(client_for(node, tenant)) for tenant in ids}
         selected = [visible[tenant] for tenant in _matching(ids, self.options.tenants or ["*"])]
-        # Without --previous, the histories of all visible tenants decide which schemas are common.
+        # Without --previous, the histories of all visible tenants decide whether they share a schema.
         known = selected if previous else list(visible.values())
         _for_each(known, TenantRollout.read, "reading")
         _require_success(known, _NOT_STORED)
         target = fingerprint(draft.text)
-        difference = cache(CommonSchemas((one.history for one in known), target).difference)
-        returned = late_rollbacks({one.id: [*zip(one.history, one.written_at, strict=True)] for one in known})
+        unshared = why_not_shared((one.history for one in known), target)
         for tenant in (one for one in selected if one.history):
             if tenant.history[-1] == target:
                 tenant.status = SchemaStatus.CURRENT
                 continue
             if not previous:
-                tenant.reason = ROLLED_BACK if tenant.id in returned else difference(tenant.history)
+                tenant.reason = unshared
             elif tenant.history[-1] not in previous:
                 tenant.reason = "not a schema that --previous names"
             tenant.status = SchemaStatus.DIFFERENT if tenant.reason else SchemaStatus.OUTDATED
@@ -176,10 +173,10 @@ class Rollout:
             give_up(*violations, *outcome, code=ACCESS_CHANGES)
 
     def _write(self, tenants: Tenants, text: str) -> None:
-        """Write the schema to the tenants, beginning with the largest group that shares a schema.
+        """Write the schema to the tenants, and last to those without a schema.
 
-        The order matters after an interruption. The next run replaces only schemas that a tenant on the new one once
-        had (condition 3 in ``common_schemas.py``), and this way the largest group's schema is among them.
+        The order matters after an interruption. Without --previous, the next run continues only if a tenant has changed
+        from the shared schema to the new one, or none has the new one yet.
         """
         ordered = [one for group in report.by_schema(tenants) for one in group if not one.error]
         try:
@@ -197,13 +194,6 @@ def _stored_schemas(tenants: Tenants) -> Iterator[CompiledSchema]:
     for text in {one.text for one in tenants if one.history}:
         with suppress(*UNUSABLE_SCHEMA):
             yield compile_cached(text)
-
-
-def _skipped_majority(tenants: Tenants) -> Tenants:
-    """Return the largest group of different tenants if it is over half of all tenants with a schema, else none."""
-    with_schema = [one for one in tenants if one.history]
-    groups = report.by_schema([one for one in with_schema if one.status is SchemaStatus.DIFFERENT])
-    return groups[0] if groups and 2 * len(groups[0]) > len(with_schema) else ()
 
 
 def _matching(ids: Sequence[str], patterns: Sequence[str]) -> list[str]:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
 from enum import StrEnum
 from functools import lru_cache
 from hashlib import sha256
@@ -17,7 +16,7 @@ import grpc
 from ringward.api.convert_schema import schema_to_proto
 from ringward.cli.node_commands.impact import REFUSALS, ImpactOptions, comparison_of, failure_message
 from ringward.cli.node_commands.warnings import stored_warnings
-from ringward.cli.schema_commands.rollout.common_schemas import SchemaHistory
+from ringward.cli.schema_commands.rollout.shared_schema import SchemaHistory
 from ringward.model.errors import InvalidSchema, LimitExceeded
 from ringward.proto.ringward.v1.insight_pb2 import PermissionImpact
 from ringward.schema.compiled import CompiledSchema, Rewrite, RewriteOperator, RuleCall, SetOperation
@@ -54,7 +53,6 @@ class TenantRollout:
     The methods raise CallFailed or one of UNUSABLE_SCHEMA.
 
     Attributes:
-        written_at: The time of each version in ``history``.
         version: The id of the latest version.
         text: The text of the latest version when the tenant was read.
         reason: Why the tenant counts as different.
@@ -67,7 +65,6 @@ class TenantRollout:
 
     node: NodeClient
     history: SchemaHistory = ()
-    written_at: Sequence[datetime] = ()
     version: str = ""
     text: str = ""
     status: SchemaStatus = SchemaStatus.NO_SCHEMA
@@ -90,7 +87,6 @@ class TenantRollout:
         """Read the versions."""
         if versions := read_versions(self.node):
             self.history = tuple(fingerprint(each.text) for each in versions)
-            self.written_at = [each.created_at for each in versions]
             self.version = versions[-1].version
             self.text = versions[-1].text
 
