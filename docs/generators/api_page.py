@@ -43,7 +43,7 @@ _INTRODUCTION = """\
 <!-- made by `make proto` from proto/openapi.json; edit the .proto files or docs/generators/api_page.py -->
 
 A node serves REST on port 3476 and gRPC on 3478, with the same fields. The package `base.v1` is Permify's API, and
-`ringward.v1` has Ringward's additions. To begin, see [a first write and check](../guides/languages.md) and the
+`ringward.v1` has Ringward's additions. To begin, see [a first write and check](../guides/clients.md#plain-http) and the
 [conventions](#conventions). [Concepts](../concepts.md) and the [glossary](glossary.md) explain the terms. On this page,
 a *tuple* is the same as a relationship, and a name such as Data.Write means the gRPC method Write of the service Data.
 

@@ -20,7 +20,7 @@ PAGES = [*sorted(DOCS.glob("tutorial*.md")), *sorted(DOCS.glob("guides/*.md")), 
     [
         pytest.param(page, id=page.stem, marks=() if page.stem == "tutorial" else pytest.mark.extended)
         for page in PAGES
-        if "```" in page.read_text("utf-8") and page.stem != "languages"  # see test_languages.py
+        if "```" in page.read_text("utf-8") and page.stem != "clients"  # see test_languages.py
     ],
 )
 def test_commands_do_what_the_page_says(page: Path, tmp_path: Path, request: pytest.FixtureRequest) -> None:

@@ -1,4 +1,4 @@
-"""Runs each section of docs/guides/languages.md with its real toolchain, in a new folder and against a new node."""
+"""Runs each section of docs/guides/clients.md with its real toolchain, in a new folder and against a new node."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ from tests.support.programs import ROOT
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900)]
 
-_, *PARTS = re.split(r"^##+ (.*)$", (ROOT / "docs/guides/languages.md").read_text("utf-8"), flags=re.MULTILINE)
+_, *PARTS = re.split(r"^##+ (.*)$", (ROOT / "docs/guides/clients.md").read_text("utf-8"), flags=re.MULTILINE)
 SECTIONS = {title: steps for title, text in zip(PARTS[::2], PARTS[1::2], strict=True) if (steps := steps_of(text))}
-START = SECTIONS.pop("Start a node")
+SCHEMA = SECTIONS["Types from your schema"][0]
+START = [SCHEMA, *SECTIONS.pop("Start a node")]
 [CURL] = SECTIONS.pop("Plain HTTP")
 
 # Java's programs end before its optimizing compiler pays off, which would take half of their CPU time.
@@ -45,7 +46,7 @@ AFTER: dict[str, list[Command | File]] = {
 
 @pytest.fixture
 def session(tmp_path: Path) -> Iterator[Session]:
-    """A shell after the page's first section."""
+    """A shell with the page's schema file, key and node."""
     shutil.copytree(ROOT / "proto", tmp_path / "proto")
     with toolchain_session(tmp_path, VARIABLES) as started:
         for step in START:

@@ -202,7 +202,7 @@ io.write(vim.json.encode({ marked, lines, vim.fn.expand("<cword>") }))
 def test_the_lines_of_the_guide_set_up_neovim(files, tmp_path):
     program = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ringward/nvim-0.12.2/bin/nvim"
     assert program.exists(), "nvim is needed: make test-all installs it"
-    guide = (Path(__file__).parents[3] / "docs/guides/editors.md").read_text("utf-8")
+    guide = (Path(__file__).parents[3] / "docs/installation.md").read_text("utf-8")
     (tmp_path / "init.lua").write_text(re.search(r"```lua\n(.*?)```", guide, re.DOTALL)[1])
     (tmp_path / "use.lua").write_text(IN_NEOVIM, "utf-8")
     command = [program, "--headless", "-n", "-u", "init.lua", "-l", "use.lua", files[1], str(PATIENCE_S)]
