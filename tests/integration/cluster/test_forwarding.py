@@ -17,7 +17,7 @@ from ringward.proto.ringward.v1.lookup_pb2 import FilterRequest
 from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward_client.errors import failure_of
 from tests.support.cluster_load import SCHEMA, client_of
-from tests.support.eventually import wait_until
+from tests.support.eventually import eventually, wait_until
 from tests.support.fleet import ClusterNode, fleet_of
 from tests.support.grant_lists import grants_request
 from tests.support.processes import free_port
@@ -25,6 +25,15 @@ from tests.support.processes import free_port
 
 def fleet_named(names, folder, database_uri, *options):
     return fleet_of([ClusterNode(name, folder, f"--database-uri={database_uri}", *options) for name in names])
+
+
+async def asked_by(node):
+    return sum(peer.asked for peer in (await node.report()).peers)
+
+
+async def has_loaded(node):
+    (described,) = (each for each in (await node.describe_cluster()).nodes if each.address == node.address)
+    return any(not each.loading for each in described.load.tenants)
 
 
 async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
@@ -52,12 +61,15 @@ async def test_reads_reach_a_node_that_holds_the_tenant(database_uri, tmp_path):
         async with client_of(outsider.client_address) as client, client_of(holder.client_address) as direct:
             await client.write_schema(SCHEMA)
             await client.write("doc:1#viewer@user:ann", "doc:2#viewer@user:ann")
+            # While a holder loads the tenant, it hands its calls over to another.
+            await direct.call("Permission.Expand", reads["Permission.Expand"])
+            await eventually(lambda: has_loaded(holder))
+            handed_over = await asked_by(holder)
             for method, request in reads.items():
                 response = await client.call(method, request)
                 assert response.ByteSize()
                 assert response == await direct.call(method, request)
-        assert sum(peer.asked for peer in (await outsider.report()).peers) == len(reads)
-        assert not (await holder.report()).peers
+        assert (await asked_by(outsider), await asked_by(holder)) == (len(reads), handed_over)
         del reads["Permission.SubjectPermission"]
         bulk = reads.pop("Checks.Decide")
         bulk.items[0].permission = "fly"
