@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import logging
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from enum import Enum
 from typing import Any, NamedTuple
 from uuid import UUID
-
-log = logging.getLogger("ringward_client")
 
 # The Python type of an attribute's values, by the number of its base.v1.AttributeType.
 _KINDS = {1: bool, 2: list, 3: str, 4: list, 5: int, 6: list, 7: float, 8: list}
@@ -213,35 +210,33 @@ def members_of(declarations: Iterable[Declaration]) -> set[str]:
 
 
 def ensure_admitted(declarations: Collection[Declaration], schema: Any) -> None:
-    """Raise InvalidDeclaration, naming each part that a ``base.v1.SchemaDefinition`` does not admit.
-
-    Logs a warning for each declared relation that accepts conditions.
-    """
-    if found := [*_mismatches(declarations, schema)]:
-        raise InvalidDeclaration("; ".join(found))
-    for declaration in declarations:
-        for name in (each for each in declaration.relations if _loses_conditions(declaration, each, schema)):
-            log.warning(
-                "%s.%s accepts conditions, but its declaration writes subjects without them, and deletes conditional"
-                " grants and bans; declare a separate relation that accepts none",
-                declaration.type,
-                name,
-            )
+    """Raise InvalidDeclaration, naming each part that a ``base.v1.SchemaDefinition`` does not admit."""
+    found = [*_mismatches(declarations, schema)] or [*conditional_subjects(declarations, schema).values()]
+    if found:
+        raise InvalidDeclaration("; ".join(dict.fromkeys(found)))
 
 
-def _loses_conditions(declaration: Declaration, name: str, schema: Any) -> bool:
-    """Return whether a relation accepts conditional subjects, which its declaration cannot write.
+def conditional_subjects(declarations: Iterable[Declaration], schema: Any) -> dict[tuple[str, str, str, str], str]:
+    """Return the conditional subjects that declared relations accept, and that their declarations cannot write.
 
     Such a subject is a subject set that is not declared, and whose permission calls a rule that uses ``parameters``.
+    Each is given as the entity type, the relation, and the subject's type and relation, with a message about it.
     """
     types = schema.entity_definitions
-    declared = {(each.subject_type, each.subject_relation) for each in declaration.sources if each.name == name}
-    return any(
-        "parameters" in field_values(schema.rule_definitions[rule], "function")
-        for each in types[declaration.type].relations[name].relation_references
-        if each.relation and (each.type, each.relation) not in declared
-        for rule in field_values(types[each.type].permissions.get(each.relation), "rule_name")
-    )
+    found = {}
+    for declaration in (each for each in declarations if each.type in types):
+        relations = types[declaration.type].relations
+        declared = {(each.name, each.subject_type, each.subject_relation) for each in declaration.sources}
+        for name in (each for each in declaration.relations if each in relations):
+            for each in relations[name].relation_references:
+                rules = field_values(types[each.type].permissions.get(each.relation), "rule_name")
+                functions = field_values([schema.rule_definitions[rule] for rule in rules], "function")
+                if "parameters" in functions and (name, each.type, each.relation) not in declared:
+                    found[declaration.type, name, each.type, each.relation] = (
+                        f"{declaration.type}.{name} accepts conditions, which a declaration cannot write; declare a"
+                        " separate relation that accepts none"
+                    )
+    return found
 
 
 def field_values(value: Any, name: str) -> Iterator[Any]:

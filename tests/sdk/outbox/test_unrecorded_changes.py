@@ -1,8 +1,9 @@
-"""The client warns about changes that the triggers miss, and about declarations that allow more than they seem to."""
+"""The client reports changes that the triggers miss, and declarations that allow more than they seem to."""
 
 import pytest
 
 from ringward.tools.local.ports import free_port
+from ringward_client import InvalidDeclaration, Relationship, SubjectSet
 from tests.sdk.drive import stored
 from tests.sdk.outboxes import (
     ANN,
@@ -23,6 +24,7 @@ from tests.sdk.project import Project
 __all__ = ("engine", "ringward_schema", "stack", "start")
 
 UP_TO_DATE = "the triggers are up to date"
+CONDITION = '[parameters("n?: double", stored, context.data)].all(p, p.n < 5.0)'
 CONDITIONAL = """
 entity user {}
 entity folder { relation owner @user @user:* @grant#holder @grant#holds }
@@ -118,14 +120,25 @@ def test_the_worker_reports_the_grants_of_a_recreated_table(engine, start, caplo
 
 
 @on_sqlite
-@pytest.mark.parametrize(
-    ("rule", "warns"),
-    [('[parameters("n?: double", stored, context.data)].all(p, p.n < 5.0)', True), ('stored == "parameters"', False)],
-)
-def test_a_declared_relation_that_accepts_conditions_is_reported(start, ringward_client, caplog, rule, warns):
-    ringward_client.write_schema(CONDITIONAL % rule)
-    start(folders()).verify()
-    assert ("folder.owner accepts conditions" in caplog.text) == warns
+def test_a_declared_relation_that_accepts_conditions_is_refused(start, ringward_client):
+    outbox = start(folders())
+    ringward_client.write_schema(CONDITIONAL % 'stored == "parameters"')
+    outbox.verify()
+    ringward_client.write_schema(CONDITIONAL % CONDITION)
+    with pytest.raises(InvalidDeclaration, match=r"folder\.owner accepts conditions"):
+        outbox.verify()
+
+
+@on_sqlite
+def test_a_delivery_keeps_the_conditional_rows_of_such_a_relation(engine, start, ringward_client):
+    outbox = start(folders())
+    ringward_client.write_schema(CONDITIONAL % CONDITION)
+    for relation in ("holds", "holder"):
+        ringward_client.write(Relationship("folder:1", "owner", SubjectSet("grant:1", relation)))
+    run(engine, TWO_FOLDERS)
+    outbox.deliver()
+    assert {*stored(ringward_client)} == {"folder:1#owner@grant:1#holds", ANN, BEN}
+    assert "accepts conditions" in outbox.status().refused["folder:1"]
 
 
 @pytest.fixture

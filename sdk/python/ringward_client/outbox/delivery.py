@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import grpc
 
-from ..declarations import ensure_admitted
+from ..declarations import conditional_subjects, ensure_admitted
 from ..errors import CallFailed
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
@@ -72,7 +72,7 @@ class _Findings(NamedTuple):
         gone: The entities that count as deleted.
         whole: The entities of which not just a part was read.
         unreadable: Why the application's rows of an entity could not be read.
-        hidden: The result of ``_hidden_rows``.
+        hidden: The stored rows that are left as they are, each with the reason.
         links: The stored rows of declared relations whose subject is gone.
     """
 
@@ -252,11 +252,26 @@ class Delivery:
                 raise
             rows, stored = read_stored(self.stored.definitions())
         wanted = merged(rows)
+        hidden |= self._conditional_rows(stored)
         removed, links = self._rows_of_deleted(gone)
         stored = [*self.managed(row for row in stored if row not in hidden), *removed]
         found = differences(wanted.rows, stored)
         whole = whole_entities(database, [*marks.values(), *unmarked])
         return _Findings(marks, gone, whole, wanted, stored, found, unreadable, hidden, links, order)
+
+    def _conditional_rows(self, stored: Iterable[Row]) -> dict[Row, str]:
+        """Return the stored rows that have a condition and that no table can produce, each with the reason."""
+        declarations = self.database.declarations
+        declared = {
+            (kind, each.name, each.subject_type, each.subject_relation)
+            for kind, declaration in declarations.items()
+            for each in declaration.sources
+        }
+        forms = {row: (row[0], row[2], row[3], row[5]) for row in stored if row[5]}
+        if declared.issuperset(forms.values()):
+            return {}
+        reasons = conditional_subjects(declarations.values(), self.stored.schema())
+        return {row: reasons[form] for row, form in forms.items() if form in reasons}
 
     def _rows_of_deleted(self, entities: Collection[str]) -> tuple[list[Row], list[Row]]:
         """Return the managed part of ``rows_of_deleted``."""
