@@ -1,12 +1,11 @@
 """However a backlog is split into deliveries and requests, no check is allowed that the tables never allowed."""
 
-from functools import partial
-
 import psycopg
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import order
+from ringward.sdk.outbox import order, reconciliation
+from ringward.sdk.outbox.leases import leased
 from ringward.sdk.rows import StoredRows
 from tests.support.extended import if_extended
 from tests.support.seeds import seeded
@@ -95,9 +94,9 @@ def allowed_by_ringward(app):
     return {each for each, is_allowed in zip(CHECKS, answers, strict=True) if is_allowed}
 
 
-def share_change(random, teams={"viewer": (1, 2), "barred": (1, 2)}):  # noqa: B006 - not changed
+def share_change(random):
     table, role = f"{random.choice(['folder', 'document'])}_shares", random.choice(["viewer", "viewer", "barred"])
-    subject = random.choice([f"'{random.choice(USERS)}', NULL", f"NULL, {random.choice(teams[role])}"])
+    subject = random.choice([f"'{random.choice(USERS)}', NULL", f"NULL, {random.choice((1, 2))}"])
     key = random.randint(1, 3)
     return random.choice(
         [f"INSERT INTO {table} VALUES ({key}, '{role}', {subject})", f"DELETE FROM {table} WHERE id = {key}"]
@@ -171,10 +170,10 @@ def test_so_does_a_transaction_that_also_changes_a_mixed_row(empty, monkeypatch,
 
 
 @pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
-def test_so_does_a_backlog_of_mixed_rows_if_no_team_is_both_granted_and_barred(empty, monkeypatch, seed):
+def test_so_does_a_backlog_of_mixed_rows(empty, monkeypatch, seed):
     random = seeded(seed)
     set_up(empty, is_mixed=True)
-    changes = [partial(share_change, teams={"viewer": [1], "barred": [2]}), link_change, link_change]
+    changes = [share_change, link_change, link_change]
     backlogs = (
         [[random.choice(changes)(random) for _ in range(3)] for _ in range(random.randint(1, 4))]
         for _ in range(100 if seed else 15)
@@ -199,6 +198,14 @@ MIXED_BACKLOGS = {
         [TEAM_VIEWS_FOLDER],
         [["DELETE FROM folder_shares"], [EVE_IN_TEAM]],
     ),
+    "someone joins a team that is barred elsewhere, and has just lost a folder": (
+        [TEAM_VIEWS_FOLDER, "INSERT INTO document_shares VALUES (3, 'barred', NULL, 1)"],
+        [["DELETE FROM folder_shares"], [EVE_IN_TEAM]],
+    ),
+    "someone leaves a barred team that is granted elsewhere, just after losing the folder": (
+        [EVE_IN_TEAM, TEAM_IS_BARRED, EVE_VIEWS_FOLDER, "INSERT INTO document_shares VALUES (3, 'viewer', NULL, 1)"],
+        [["DELETE FROM folder_shares"], ["DELETE FROM members"]],
+    ),
     "someone leaves a barred team, just after losing the folder": (
         [EVE_IN_TEAM, TEAM_IS_BARRED, EVE_VIEWS_FOLDER],
         [["DELETE FROM folder_shares"], ["DELETE FROM members"]],
@@ -213,6 +220,25 @@ def test_mixed_rows_on_one_path_allow_only_what_a_commit_allowed(empty, monkeypa
     set_up(empty, is_mixed=True)
     empty.change(*before)
     assert wrong_allows(empty, monkeypatch, OneByOne(is_last), [backlog], is_mixed=True, per_call=[1000]) == []
+
+
+def test_a_value_that_a_rule_reads_follows_earlier_bans(empty):
+    schema = PLAIN.replace(
+        "permission view = (viewer or parent.view) not (",
+        "attribute level integer  permission view = (viewer or parent.view) and open(level) not (",
+    )
+    (app := empty).set_up(
+        FILE + '  - {table: documents, rows: "document:{id}$level|{level}"}',
+        tables=f"{TABLES} ALTER TABLE documents ADD level int DEFAULT 0",
+        schema=schema + "rule open(level integer) { level > 0 }",
+    )
+    app.change(ROWS, EVE_VIEWS_FOLDER, "INSERT INTO folder_shares VALUES (2, 'viewer', 'ann', NULL)")
+    app.commit("INSERT INTO folder_shares VALUES (2, 'barred', 'eve', NULL)")
+    app.commit("UPDATE documents SET level = 1")
+    deliver_only(app, "document:1")
+    assert not app.allows("eve")
+    app.deliver()
+    assert (app.allows("eve"), app.allows("ann")) == (False, True)
 
 
 def test_also_beside_a_mixed_row_that_is_refused(empty, monkeypatch):
@@ -242,6 +268,18 @@ def test_also_if_a_repair_comes_before_the_worker(empty, monkeypatch, case):
     after_each_request(monkeypatch, lambda: wrong.extend(allowed_by_ringward(app) - possible))
     app.command("reconcile", "--repair")
     assert (wrong, allowed_by_ringward(app)) == ([], allowed_by_tables(app, is_mixed=True))
+
+
+def test_a_repair_that_cannot_follow_the_recorded_changes_only_takes_access_away(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change(EVE_VIEWS_FOLDER)
+    monkeypatch.setattr(reconciliation, "_WAIT_FOR_LEASE_S", 0)
+    app.commit("DELETE FROM folder_shares", "INSERT INTO document_shares VALUES (3, 'viewer', 'ann')", EVE_IN_TEAM)
+    with app.target() as target, leased(target.delivery("").database, ["team:1"], timeout_s=60, heartbeat=None):
+        app.command("reconcile", "--repair", code=1)
+        assert (app.allows("eve"), app.allows("ann", 3)) == (False, False)
+    app.command("reconcile", "--repair")
+    assert (app.allows("eve"), app.allows("ann", 3)) == (False, True)
 
 
 def test_more_mixed_changes_than_a_batch_takes_arrive_too(empty):

@@ -48,17 +48,17 @@ class Denials:
         return admitted | self._read_as_subjects
 
     @cached_property
-    def deciding_types(self) -> set[str]:
-        """The types whose rows can allow access although no relationship leads to them."""
-        return {each.name for each in self._newest if each.permissions} | self._read_as_subjects
+    def deciding(self) -> set[str]:
+        """The mixed members that may allow access although no relationship leads to their entity."""
+        types = [each for each in self._newest if each.permissions or each.name in self._read_as_subjects]
+        return members_in(types).intersection(self.mixed)
 
     @cached_property
-    def excluding_types(self) -> set[str]:
-        """Those of them whose rows can also deny it."""
-        operations = {
-            each.name: field_values([*each.permissions.values()], "rewrite_operation") for each in self._newest
-        }
-        return {name for name in operations if _EXCLUSION in operations[name]} | self._read_as_subjects
+    def excluded(self) -> set[str]:
+        """Those of them that may deny it in that case."""
+        subjects = [each for each in self._newest if each.name in self._read_as_subjects]
+        own = {f"{each.name}.{name}" for each in self._newest for name in _excluded_names(each)}
+        return (own | members_in(subjects)).intersection(self.mixed)
 
     def relations_to(self, kind: str) -> list[str]:
         """Return the relations that admit subjects of a type."""
@@ -118,6 +118,20 @@ class Denials:
 def members_in(definitions: Collection[Any]) -> set[str]:
     """Return the relations and attributes of some entity definitions."""
     return {f"{each.name}.{name}" for each in definitions for name in (*each.relations, *each.attributes)}
+
+
+def _excluded_names(definition: Any) -> set[str]:
+    """Return the names that a type's permissions have after ``not``, also by way of its other permissions."""
+    rewrites = [*field_values([*definition.permissions.values()], "rewrite")]
+    excluding = []
+    for rewrite in rewrites:  # it grows by the nested ones
+        rewrites += field_values(rewrite.children, "rewrite")
+        excluding += rewrite.children[1:] if rewrite.rewrite_operation == _EXCLUSION else ()
+    names = set[str]()
+    while level := {*field_values(excluding, "relation")} - names:
+        names |= level
+        excluding = [definition.permissions[each] for each in level if each in definition.permissions]
+    return names
 
 
 def member_of(row: Row | Difference) -> str:

@@ -1,7 +1,7 @@
-"""Tells which changes of memberships take access away, by how the rows in Ringward use each group.
+"""Tells which changes of memberships only take access away, by how the rows in Ringward use each group.
 
-If a schema can both grant and ban a type of groups, all its memberships are mixed rows. But joining a group is a ban
-only if that group is banned, and leaving it is a revocation only if it is granted something.
+If a schema can both grant and ban a type of groups, all its memberships are mixed rows. But joining a group is just a
+ban if that group is only banned, and leaving it is just a revocation if it is only granted something.
 """
 
 from __future__ import annotations
@@ -9,47 +9,56 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 
+from ..periods import RowPeriod
 from ..rows import Cursor, Difference, Row, StoredRows
 from .denials import Denials, entity_of, subject_of
 from .tables import BATCH_SIZE, batches, by_type
 
 
 def restricting_changes(found: Collection[Difference], stored: StoredRows, denials: Denials) -> set[Difference]:
-    """Return the changes of mixed rows that count as bans or revocations.
+    """Return the changes of mixed rows that take access away, and give none.
 
-    A new value always does, since it may take access away, and a link that an arrow follows never. A group that joins
-    or leaves another counts only if that cannot also give access.
+    A value is never among them, nor is a link that an arrow follows.
     """
-    mixed = [each for each in found if each.is_of(denials.mixed)]
-    if not (changes := {each for each in mixed if each.subject_relation or not denials.is_link(each)}):
+    mixed = (each for each in found if each.is_of(denials.mixed) and each.subject_type)
+    if not (changes := [each for each in mixed if each.subject_relation or not denials.is_link(each)]):
         return set()
-    joins = {each for each in changes if each.subject_type and each.stored is None}
-    leavings = {each for each in changes if each.subject_type and each.wanted is None}
-    nested = {each for each in changes if each.subject_relation}
-    banned = _used({each.entity for each in joins | nested}, stored, denials, denials.bans, denials.excluding_types)
-    banned.update(each.subject for each in found if each.sets(denials.bans))
-    asked = {each.entity for each in leavings | nested}
-    granted = _used(asked, stored, denials, denials.granting, denials.deciding_types)
-    return (
-        (changes - joins - leavings - nested)
-        | {each for each in joins if each.entity in banned and not (each in nested and each.entity in granted)}
-        | {each for each in leavings if each.entity in granted and not (each in nested and each.entity in banned)}
-    )
+    banned = _used(changes, found, stored, denials, {*denials.bans, *denials.excluded})
+    granted = _used(changes, found, stored, denials, denials.granting | denials.deciding)
+    joins = {each for each in banned - granted if _covers(each.wanted, each.stored)}
+    return joins | {each for each in granted - banned if _covers(each.stored, each.wanted)}
+
+
+def _covers(period: str | None, other: str | None) -> bool:
+    """Return whether a relationship holds whenever another does, given their values as in ``Difference``."""
+    if period is None or other is None:
+        return other is None
+    outer = RowPeriod.parse(period)
+    inner = RowPeriod.parse(other)
+    return outer.start <= inner.start and inner.end <= outer.end
 
 
 def _used(
-    groups: set[str], stored: StoredRows, denials: Denials, members: Collection[str], types: Collection[str]
-) -> set[str]:
-    """Return the groups that have one of some types, are subjects of some members, or are nested in such a group."""
-    used = set[str]()
+    changes: Collection[Difference],
+    found: Collection[Difference],
+    stored: StoredRows,
+    denials: Denials,
+    members: Collection[str],
+) -> set[Difference]:
+    """Return the changes that are of some members, or whose group is a subject of those, perhaps through others.
+
+    Args:
+        found: All differences of the delivery. The rows that it writes count as stored.
+    """
+    used = {each.subject for each in found if each.sets(members)}
     inner = defaultdict(set)
-    seen = level = groups
+    seen = level = {each.entity for each in changes if not each.is_of(members)}
     while level:
         outer = set[str]()
         for kind, ids in by_type(level).items():
-            unused = set() if kind in types else {*ids}
+            unused = {*ids}
             for member in denials.relations_to(kind):
-                if member in members or (member in denials.mixed and member.partition(".")[0] in types):
+                if member in members:
                     unused.difference_update(_subjects(stored, member, kind, {*unused}))
                 elif member in denials.mixed:
                     for row in (row for part in batches(unused) for row in _read(stored, member, kind, part)):
@@ -62,7 +71,7 @@ def _used(
     while level:
         level = {each for group in level for each in inner[group]} - used
         used |= level
-    return used & groups
+    return {each for each in changes if each.is_of(members) or each.entity in used}
 
 
 def _subjects(stored: StoredRows, member: str, kind: str, ids: set[str]) -> Iterator[str]:

@@ -6,8 +6,8 @@ change that is no later has passed the stages before it. Entities that are not l
 no check reads two of them. An entity that must wait keeps its marks, with the stage in ``due_at``.
 
 Mixed rows have no safe order among themselves, so they also wait for each other, and are then written in one request.
-Two cases are not exact (docs/adr/0022): more of them than a batch takes, and an *urgent* one, which may be a ban or a
-revocation and so overtakes earlier transactions.
+An *urgent* one only takes access away (groups.py), and so overtakes earlier transactions. More of them than a batch
+takes need several requests; docs/adr/0022 has the limits.
 """
 # ruff: noqa: S608 - constants
 

@@ -201,7 +201,7 @@ class GuardedWrite:
 
     @cached_property
     def _urgent(self) -> set[Difference]:
-        """The changes of mixed rows that may be meant as bans or revocations, if any could have to wait."""
+        """The changes of mixed rows that are just bans or revocations, if any could have to wait."""
         links = self.links
         if not self.order.is_behind(owner_of(each, links.leased) for each in links.found):
             return set()
