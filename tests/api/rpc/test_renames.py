@@ -296,6 +296,75 @@ async def test_watch_shows_both_names_and_goes_on(client, channel):
     assert sorted(seen) == sorted([(create, "banned"), (deleted, "banned"), (deleted, "blocked")])
 
 
+async def watching(channel, **fields):
+    """Return a stream of the Feed that has sent its start."""
+    request = feed_pb2.FeedRequest(tenant_id=TENANT, **fields)
+    stream = streamed(channel, "Feed/Watch", request, feed_pb2.FeedResponse)
+    await anext(stream)
+    return stream
+
+
+async def next_changes(stream):
+    async for response in stream:
+        if changes := response.changes.data_changes:
+            return [f"{change.tuple.relation}@{change.tuple.subject.id}" for change in changes]
+    raise AssertionError("the stream has ended")
+
+
+FOLDER = "entity folder {\n  relation blocked @user\n}\n"
+
+
+@pytest.mark.parametrize(
+    ("relations", "last", "others"),
+    [
+        (["blocked"], NEW, ""),
+        (["blocked", "banned"], NEW, ""),
+        (["banned"], OLD, ""),
+        (["blocked"], NEW, FOLDER),
+    ],
+    ids=["finished", "both names", "taken back", "another type keeps the name"],
+)
+async def test_a_watch_of_a_dropped_name_ends_before_the_deletions(client, channel, relations, last, others):
+    await client.write_schema(LIVE + others)
+    stream = await watching(channel, relations=relations)
+    await client.write_schema(last + others)
+    async with refused(Status.NOT_FOUND, "rename of doc#blocked to banned"):
+        await next_changes(stream)
+
+
+async def test_a_watch_of_a_dropped_name_ends_even_if_it_had_no_rows(client, channel):
+    await client.write_schema(LIVE)
+    await delete(client, relation="banned")
+    stream = await watching(channel, relations=["blocked"])
+    await client.write_schema(NEW)
+    await client.write("doc:1#banned@user:bob")
+    async with refused(Status.NOT_FOUND, "rename of doc#blocked to banned"):
+        await next_changes(stream)
+
+
+async def test_a_watch_cannot_resume_across_the_drop_of_a_name_that_is_declared_again(client, channel):
+    await client.write_schema(LIVE)
+    token = await client.write("doc:2#viewer@user:ann")
+    await client.write_schema(NEW)
+    await client.write_schema(BOTH)
+    stream = await watching(channel, relations=["blocked"], snap_token=token)
+    async with refused(Status.NOT_FOUND, "rename of doc#blocked to banned"):
+        await next_changes(stream)
+
+
+async def test_a_watch_that_misses_no_ban_outlasts_the_rename(client, channel):
+    await client.write_schema(LIVE + FOLDER)
+    of_new_name = await watching(channel, relations=["banned"])
+    of_folders = await watching(channel, relations=["blocked"], entity_types=["folder"])
+    of_both = await watching(channel, relations=["blocked", "banned"])
+    await client.write_schema(NEW + FOLDER)
+    await client.write("doc:1#banned@user:bob", "folder:1#blocked@user:joe")
+    assert await next_changes(of_new_name) == ["banned@bob"]
+    assert await next_changes(of_folders) == ["blocked@joe"]
+    assert await next_changes(of_both) == ["blocked@eve"]
+    assert sorted(await next_changes(of_both)) == ["banned@bob", "blocked@joe"]
+
+
 async def test_the_past_has_the_names_and_the_version_of_its_time(client):
     await client.write_schema(LIVE)
     await client.write_schema(NEW)

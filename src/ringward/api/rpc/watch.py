@@ -48,8 +48,8 @@ class WatchService:
     ) -> AsyncGenerator[Response | LargeResponse | StreamOpened]:
         """Yield the changes that are committed after the token, or from now on, until an error ends the stream.
 
-        Raises NotServed if watching is switched off, InvalidRequest for a bad token, and SnapshotExpired for one behind
-        the horizon.
+        Raises NotServed if watching is switched off, InvalidRequest for a bad token, SnapshotExpired for one behind
+        the horizon, and NotFound if a rename has dropped a relation of the filter.
 
         Some errors name the token to resume from, which is that of the last message that the transport has accepted:
         Unavailable when the node stops or the stream has reached its maximum age, LimitExceeded when the client stalls,
@@ -95,8 +95,10 @@ class WatchService:
                 yield start, token
         due_at_s = min(now_s() + interval_s, ends_at_s)
         while now_s() < ends_at_s:
+            before = cursor.at
             commit = await cursor.next(min(due_at_s - now_s(), feed.poll_s if feed else inf))
             if feed:
+                await feed.ensure_not_dropped(before, cursor.at)
                 # Report a new schema version before the commit, whose changes may depend on it.
                 version = await feed.new_version(cursor.at if commit else None)
                 if version:
