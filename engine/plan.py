@@ -132,10 +132,12 @@ class Plan:
         """Return the compiled unions for the type of a subject, by entity type and name.
 
         For a long schema the result is empty until ``prepare`` has made them. They are valid only as long as the caller
-        holds the plan.
+        holds the plan. A type that the schema lacks has none: its checks are left to the walk, which never allows it.
         """
         unions = self._unions.get((subject[0], subject[2]))
         if unions is None:
+            if not self.schema.has_subject_type(subject.type, subject.relation):
+                return {}
             target = self._canonical_target(RelationTarget(subject.type, subject.relation))
             # Compiling a long schema here would block the event loop.
             if target not in self._predicates and len(self.schema.reach) > _MAX_PREDICATES_AT_ONCE:

@@ -227,7 +227,7 @@ class CheckRun:
         entity_type, entity_id = question.entity
         subject = question.subject
         union = self._plan.unions_for(subject).get((entity_type, question.permission))
-        # The walk handles names without a union, such as unknown ones and rules.
+        # The walk handles names without a union, such as unknown ones and rules, and unknown types of subject.
         if union is None:
             return None
         if self._memory is not None:

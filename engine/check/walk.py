@@ -28,6 +28,7 @@ from ringward.model.check import Question
 from ringward.model.errors import AuthzError, DepthExhausted, ExclusionCycle, LimitExceeded, NotFound
 from ringward.model.tuples import SubjectRef
 from ringward.model.turns import give_way
+from ringward.schema.admission import admit_subject_type
 from ringward.schema.compiled import RelationTarget
 from ringward.telemetry.spans import child_span
 
@@ -145,6 +146,9 @@ class Walk:
     async def decide(self, question: Question, *, wants_reason: bool) -> Decision | AuthzError:
         """Return the decision of one question, or its error.
 
+        A subject whose type or relation the schema lacks gets NotFound instead of ALLOWED: no ban can apply to it, so
+        ``usr:eve`` would pass ``public not banned``. Its denials stay denials, as in Permify.
+
         Raises the same errors as ``run``.
         """
         try:
@@ -159,6 +163,11 @@ class Walk:
         await self.run([root])
         if root.outcome is None or root.outcome == FAILED:
             return _failure_of(root)
+        if root.outcome == ALLOWED:
+            try:
+                admit_subject_type(self._facts.plan.schema, self.subject.type, self.subject.relation)
+            except NotFound as error:
+                return error.with_traceback(None)
         reason = reason_of(root) if wants_reason else None
         return Decision(root.outcome, min(self._level, self._depth), self._entities(), self.count, reason)
 

@@ -29,7 +29,7 @@ from ringward_client.encoding import condition_of
 from ringward_client.sqlalchemy.filters import _SqlAlchemyExpressions
 from tests.sdk.drive import settings as django_settings
 from tests.sdk.drive.tables import engine_for
-from tests.support.cases import PERMISSIONS, RELATIONS, TYPES, cases, declared
+from tests.support.cases import PERMISSIONS, RELATIONS, TYPES, cases
 from tests.support.database_clock import START, DatabaseClock
 from tests.support.naive import NaiveEvaluator
 from tests.support.pipeline import Pipeline
@@ -192,7 +192,7 @@ def test_a_filter_selects_the_rows_that_checks_allow(tables, monkeypatch, case, 
     targets = {name: target for name in RELATIONS if (target := data.draw(st.sampled_from(choices[name])))}
     names = [f"{name}@{target.type}#{target.relation}".rstrip("#") for name, target in targets.items()]
     names += data.draw(st.sampled_from([["flag"], []]))
-    asked = [(each.permission, declared(each.subject)) for each in case.questions]
+    asked = [(each.permission, each.subject) for each in case.questions]
     requests = [FilterRequest("t1", entity_type, *each, 10_000, context=case.context, columns=names) for each in asked]
     # An application may clear the column of a relationship that is not in effect, or leave it.
     cleared = {row for row in periods if not periods[row].holds_at(START + 10) and data.draw(st.booleans())}

@@ -203,16 +203,11 @@ def _contexts(targets: Targets) -> st.SearchStrategy[Context]:
     return st.one_of(st.just(Context(data={"limit": 1.0})), some)
 
 
-def declared(subject: SubjectRef) -> SubjectRef:
-    """A question's subject as lookups accept it: a user may be drawn with any relation, which the schema lacks."""
-    return subject._replace(relation="") if subject.type == "user" else subject
-
-
 @cache
 def _questions() -> st.SearchStrategy[Question]:
     entities = st.builds(EntityRef, st.sampled_from(TYPES), st.sampled_from(IDS))
     names = st.sampled_from([*PERMISSIONS, *PERMISSIONS, *RELATIONS, "flag"])
-    users = st.builds(SubjectRef, st.just("user"), st.sampled_from(SUBJECT_IDS))
+    users = st.builds(SubjectRef, st.just("user"), st.sampled_from(SUBJECT_IDS), st.just(""))
     relations = st.sampled_from(["", "member", "view"])
     usersets = st.builds(SubjectRef, st.sampled_from(TYPES), st.sampled_from(IDS), relations)
     return st.builds(Question, entities, names, st.one_of(users, users, usersets))

@@ -62,8 +62,12 @@ class NaiveEvaluator:
     time: float = 0
 
     def outcome(self, question: Question) -> Outcome:
-        """The outcome of a question about a member that exists."""
-        return self._member((*question.entity, question.permission), question.subject, Path())
+        """The outcome of a question about a member that exists. A subject outside the schema is never allowed."""
+        subject = question.subject
+        outcome = self._member((*question.entity, question.permission), subject, Path())
+        kind = self.schema.entities.get(subject.type)
+        is_known = kind is not None and (not subject.relation or kind.has_member(subject.relation))
+        return FAILED if outcome == ALLOWED and not is_known else outcome
 
     def _member(self, place: Place, subject: SubjectRef, path: Path) -> Outcome:
         for step, exclusions in path.steps:

@@ -76,8 +76,8 @@ def admit_row(schema: CompiledSchema, row: RelationTuple | Attribute) -> None:
 
 def admit_subject_type(schema: CompiledSchema, subject_type: str, relation: str) -> None:
     """Raise NotFound unless the schema has a type of subjects, such as ``user`` or ``team#member``."""
-    definition = _definition(schema, subject_type)
-    if relation and not definition.has_member(relation):
+    if not schema.has_subject_type(subject_type, relation):
+        definition = _definition(schema, subject_type)
         hint = did_you_mean(relation, (*definition.relations, *definition.permissions))
         message = f"entity type {subject_type!r} has no relation or permission {relation!r}"
         raise _unknown(message, hint, ErrorCode.RELATION_DEFINITION_NOT_FOUND)

@@ -240,6 +240,11 @@ class CompiledSchema:
             return True
         return self.declares(name.entity_type, name.name, is_attribute=name.use is NameUse.ATTRIBUTE)
 
+    def has_subject_type(self, subject_type: str, relation: str) -> bool:
+        """Return whether there is a type of subjects, such as ``user`` or ``team#member``."""
+        definition = self.entities.get(subject_type)
+        return definition is not None and (not relation or definition.has_member(relation))
+
     def definition(self, entity_type: str) -> EntityDefinition:
         """Return the definition of an entity type, or raise OutsideSchema if there is none."""
         if entity_type in self.rules:

@@ -51,6 +51,8 @@ def test_lookup_says_everyone_for_an_entity_that_an_attribute_makes_public(docs)
         ("lookup doc#view@usr:eve", "user"),
         ("lookup doc#view@team:a#membr", "member"),
         ("lookup usr:eve doc:open", "user"),
+        ("lookup usr:eve doc:plan", "user"),
+        ("check doc:open#view@usr:eve", "user"),
         ("lookup doc#view@usr:eve --as-of 0s", "user"),
         ("filter doc#view@usr:eve", "user"),
     ],
@@ -61,9 +63,9 @@ def test_a_mistyped_type_of_subjects_is_an_error(docs, command, meant):
     assert not refused.stdout
 
 
-def test_check_gives_the_verdict_for_a_mistyped_type_with_one_warning(docs):
-    answered = docs("check", "doc:plan#view@usr:ann", "doc:open#view@usr:eve", code=1)
-    assert answered.stdout.split() == ["doc:plan#view@usr:ann", "denied", "doc:open#view@usr:eve", "allowed"]
+def test_check_gives_a_denial_for_a_mistyped_type_with_one_warning(docs):
+    answered = docs("check", "doc:plan#view@usr:ann", "doc:plan#view@usr:eve", code=1)
+    assert answered.stdout.split() == ["doc:plan#view@usr:ann", "denied", "doc:plan#view@usr:eve", "denied"]
     assert answered.stderr.count("the schema has no entity type 'usr'") == 1
 
 

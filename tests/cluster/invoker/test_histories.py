@@ -70,7 +70,7 @@ from ringward.node.settings import NodeSettings
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import version_digest
-from tests.support.cases import ATTRIBUTES, IDS, Case, cases, declared, fitting_tuples
+from tests.support.cases import ATTRIBUTES, IDS, Case, cases, fitting_tuples
 from tests.support.concurrent_store import ConcurrentStore, Item
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator, outcome_of
@@ -400,7 +400,7 @@ class History:
                 (
                     node.local.lookups.entities,
                     lookup_entities,
-                    EntitiesRequest("t1", entity.type, permission, declared(subject), DEEP, **pinned),
+                    EntitiesRequest("t1", entity.type, permission, subject, DEEP, **pinned),
                 ),
                 (
                     node.local.lookups.subjects,

@@ -22,7 +22,7 @@ from ringward.model.lookup import EntitiesRequest, SubjectsRequest
 from ringward.model.snapshot import encode_snap_token
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.schema.compiler import compile_schema
-from tests.support.cases import ATTRIBUTES, IDS, Case, cases, declared, fitting_tuples
+from tests.support.cases import ATTRIBUTES, IDS, Case, cases, fitting_tuples
 from tests.support.concurrent_store import ConcurrentStore
 from tests.support.current_call import in_call
 from tests.support.memory_reader import MemoryReader
@@ -87,12 +87,8 @@ class PagedHistory:
         common = {"beyond": chance.choice((START, START, "a")), "context": chance.choice((context, NO_CONTEXT))}
         scope = chance.choice(({}, {}, {}, {"group": frozenset(IDS[:1])}))
         users = SubjectsRequest("t1", entity, asked.permission, subject.type, subject.relation, **common)
-        known = declared(subject)
-        yield "entities", EntitiesRequest("t1", entity.type, asked.permission, known, DEEP, scope=scope, **common)
-        method = chance.choice(("subjects", "subject_list"))
-        definition = self.plan.schema.entities.get(subject.type)
-        is_known = definition and (not subject.relation or definition.has_member(subject.relation))
-        yield method if is_known else "subjects", users  # the other refuses an unknown type
+        yield "entities", EntitiesRequest("t1", entity.type, asked.permission, subject, DEEP, scope=scope, **common)
+        yield chance.choice(("subjects", "subject_list")), users
 
     async def run(self):
         async with kept_running(self.node.indexes.run):

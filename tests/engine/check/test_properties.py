@@ -19,7 +19,7 @@ import ringward.engine.unions
 from ringward.engine.check.check import answer_of, check
 from ringward.engine.check.reads import FactBatcher, Tally
 from ringward.engine.check.walk import walk_question
-from ringward.engine.decisions import FAILED, Outcome
+from ringward.engine.decisions import ALLOWED, FAILED, Outcome
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckAnswer, CheckRequest
@@ -51,6 +51,17 @@ def test_the_engine_agrees_with_the_naive_evaluator(runner: asyncio.Runner, case
     for question in case.questions:
         alone = replace(case, questions=(question,))
         assert runner.run(_outcomes(alone, DEEP)) == _naive(alone, depth=None)
+
+
+@pytest.mark.slow
+@settings(max_examples=100, deadline=None)
+@given(case=cases(), typo=st.sampled_from([{"type": "usr", "relation": ""}, {"relation": "membr"}]))
+def test_a_subject_outside_the_schema_is_never_allowed(runner: asyncio.Runner, case: Case, typo) -> None:
+    misspelt = tuple(replace(question, subject=question.subject._replace(**typo)) for question in case.questions)
+    case = replace(case, questions=misspelt)
+    outcomes = runner.run(_outcomes(case, DEEP))
+    assert outcomes == _naive(case, depth=None)
+    assert ALLOWED not in outcomes
 
 
 @pytest.mark.slow

@@ -120,8 +120,9 @@ def check(node: NodeClient, texts: Sequence[str], output: str, **given: Any) -> 
         for forms in _questions(texts):
             question, is_allowed = ask_first_known(forms, asker.answer)
             results.append(is_allowed)
-            # The verdict stays that of the node, since applications get the same.
-            if (kind := (question.subject_type, question.subject_relation)) not in subject_types:
+            # The node denies a subject of an unknown type without an error, so only a denial can hide a typo.
+            kind = (question.subject_type, question.subject_relation)
+            if not is_allowed and kind not in subject_types:
                 subject_types.add(kind)
                 try:
                     asker.ensure_subject_type(question)

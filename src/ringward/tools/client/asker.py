@@ -122,12 +122,13 @@ class Asker:
         )
         method = "/base.v1.Permission/SubjectPermission"
         results = self.node.call(method, request, pb.PermissionSubjectPermissionResponse).results
-        if results:
+        allowed = sorted(name for name, result in results.items() if result == base_pb2.CHECK_RESULT_ALLOWED)
+        if results and not allowed:
             self.ensure_subject_type(RelationTuple(*entity, min(results), *subject))
-        yield from sorted(name for name, result in results.items() if result == base_pb2.CHECK_RESULT_ALLOWED)
+        yield from allowed
 
     def ensure_subject_type(self, asked: RelationTuple) -> None:
-        """Raise CallFailed if the schema lacks the subject's type, which a check takes for a stranger's.
+        """Raise CallFailed if the schema lacks the subject's type, which a denial does not tell.
 
         A lookup of subjects refuses such a type, and needs no further role as a read of the schema would.
         """

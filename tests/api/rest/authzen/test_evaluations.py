@@ -42,6 +42,18 @@ def decisions(body):
     return [(each["decision"], each.get("context", {}).get("error", {}).get("status")) for each in body["evaluations"]]
 
 
+async def test_a_misspelt_subject_type_does_not_escape_a_ban(pdp):
+    await pdp.client.write_schema(
+        "entity user {}\n"
+        "entity doc { relation banned @user  attribute public boolean  permission view = public not banned }"
+    )
+    await pdp.client.write("doc:a#banned@user:eve", attributes=["doc:a$public|boolean:true"])
+    request = ask("usr:eve", "view", "doc:a")
+    assert decisions({"evaluations": [await pdp.ok("evaluation", request)]}) == [(False, 404)]
+    assert decisions(await pdp.ok("evaluations", {"evaluations": [request]})) == [(False, 404)]
+    assert await pdp.found("action", ask("usr:eve", None, "doc:a")) == []
+
+
 async def test_the_certification_decisions_hold_alone_and_in_a_batch(pdp):
     for request, is_allowed in CERTIFICATION * 2:
         for body in (request, {**request, **PADDING}):
