@@ -32,6 +32,7 @@ from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
 from tests.support.programs import started
 from tests.support.releases import program_of
+from tests.tools.transfer.failovers import after_calls
 
 TIME = datetime(2020, 1, 1, tzinfo=UTC)
 
@@ -142,6 +143,46 @@ def test_a_long_history_is_restored_in_order(source: NodeClient, target: NodeCli
     command(source, "export", tmp_path / "long.jsonl.gz")
     command(target, "import", tmp_path / "long.jsonl.gz")
     assert read_versions(target) == records
+
+
+def export_history(source: NodeClient, file: Path, *, kibibytes: int) -> list[SchemaRecord]:
+    """Export a tenant whose schema versions have about so much text, and return them."""
+    records = [SchemaRecord(f"v{n}", f"// {'x' * 102_400}\n{OLD}", TIME) for n in range(kibibytes // 100)]
+    records.append(SchemaRecord("last", NEW, TIME))
+    restore_versions(source, records)
+    command(source, "export", file)
+    return records
+
+
+@pytest.mark.parametrize("has_latest", [False, True])
+def test_no_older_version_is_the_latest_during_an_import(
+    source: NodeClient, target: NodeClient, tmp_path: Path, has_latest: bool
+) -> None:
+    records = export_history(source, tmp_path / "long.jsonl", kibibytes=200 if has_latest else 1200)
+    restore_versions(target, records[-1:] if has_latest else [SchemaRecord("own", NEW, TIME)])
+    latest = []
+    look = dict.fromkeys(range(1, 5), lambda: latest.append(read_versions(target)[-1].text))
+    with after_calls("/ringward.v1.Backup/WriteSchemas", look):
+        command(target, "import", tmp_path / "long.jsonl")
+    assert latest == [NEW]
+    assert set(records) < set(read_versions(target))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_rows", [False, True])
+def test_versions_that_need_several_calls_are_refused_for_a_tenant_with_rows(
+    source: NodeClient, target: NodeClient, tmp_path: Path, has_rows: bool
+) -> None:
+    file = tmp_path / "long.jsonl"
+    records = export_history(source, file, kibibytes=4500)
+    restore_versions(target, records[:1])
+    if has_rows:
+        command(target, "data", "write", *ROWS)
+        for options in (["--dry-run"], []):
+            assert "--schema keep" in command(target, "import", file, *options, code=2).stderr
+    else:
+        command(target, "import", file)
+    assert read_versions(target) == (records[:1] if has_rows else records)
 
 
 @pytest.mark.slow

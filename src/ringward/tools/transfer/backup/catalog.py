@@ -7,6 +7,7 @@ All raise CallFailed.
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
 from datetime import UTC, datetime
@@ -17,15 +18,20 @@ from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.storage.base import SchemaRecord, Tenant
+from ringward.storage.xid import new_xids
 from ringward.tools.client.connection import NodeClient
-from ringward.tools.client.pages import pages, read_schema, read_version, stored_tenant_ids
+from ringward.tools.client.data_text import DataPattern
+from ringward.tools.client.pages import pages, read_items, read_schema, read_version, stored_tenant_ids
 from ringward.tools.client.retries import RetryingCaller
 from ringward.tools.client.schema_text import print_definition
+from ringward.tools.documents.documents import UnusableFile
+from ringward.tools.transfer.backup.schema_versions import is_same_schema
 from ringward.tools.transfer.refusals import if_implemented, if_schema_exists
 
 _log = logging.getLogger(__name__)
 
-_MAX_WRITE_BYTES = 512 * 1024  # schema text per call; the node compiles all versions of a call
+_MAX_WRITE_BYTES = 4 * 2**20  # a node's limit on a request
+_MAX_TIMED_BYTES = 512 * 1024  # the node compiles all versions of a call, so a larger call gets no timeout
 
 
 def list_tenant_ids(node: NodeClient) -> tuple[list[str], bool]:
@@ -117,6 +123,33 @@ def read_text(node: NodeClient, version: str) -> str:
     return print_definition(read_version(node, version))
 
 
+def planned_versions(
+    node: NodeClient, stored: Sequence[SchemaRecord], missing: Sequence[SchemaRecord], *, latest: str
+) -> list[SchemaRecord]:
+    """Return what ``restore_versions`` must append, so that no older one of the missing versions decides a check.
+
+    Args:
+        stored: The tenant's versions.
+        latest: The text of the schema that the tenant is to have. If the missing versions end with another, this one
+            follows them under a new id.
+
+    Raises:
+        UnusableFile: The versions need several calls, and the tenant has rows. A tenant without rows is not in use yet,
+            so an import that was interrupted between the calls can continue.
+    """
+    records = [*missing]
+    if records and not is_same_schema(records[-1].text, latest):
+        records.append(SchemaRecord(new_xids(time.time).next(), latest, datetime.now(UTC)))
+    needs_several_calls = len([*_write_requests(node.tenant, records)]) > 1
+    if stored and needs_several_calls and any(read_items(node, DataPattern(), page_size=1)):
+        raise UnusableFile(
+            f"the {len(missing)} schema versions that tenant {node.tenant!r} lacks exceed the"
+            f" {_MAX_WRITE_BYTES >> 20} MiB of one call, so checks would use an older version meanwhile",
+            "nothing was imported; import into a new tenant, or write the latest schema and choose --schema keep",
+        )
+    return records
+
+
 def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[SchemaRecord]:
     """Append schema versions, oldest first, to the node's tenant; return them with the ids that they have there.
 
@@ -125,10 +158,7 @@ def restore_versions(node: NodeClient, records: Sequence[SchemaRecord]) -> list[
     stores each as a new version, with a warning.
     """
     with if_implemented():
-        responses = [
-            RetryingCaller(node).call("/ringward.v1.Backup/WriteSchemas", request, backup.BackupWriteSchemasResponse)
-            for request in _write_requests(node.tenant, records)
-        ]
+        responses = [_write_versions(node, request) for request in _write_requests(node.tenant, records)]
         if any(response.times_replaced for response in responses):
             _log.warning(f"tenant {node.tenant!r}: schema versions got the present time; only admin may keep theirs")
         return list(records)
@@ -156,23 +186,33 @@ def schema_writer(node: NodeClient, *, has_steps: bool) -> AbstractContextManage
 
 def parse_time(text: str) -> datetime:
     """Parse a time as Schema.List prints it, ``2024-01-15 09:30:00 +0000 UTC``, or raise ValueError."""
-    day, time, offset, *_ = text.split()
-    return datetime.fromisoformat(f"{day}T{time}{offset}").astimezone(UTC)
+    day, clock, offset, *_ = text.split()
+    return datetime.fromisoformat(f"{day}T{clock}{offset}").astimezone(UTC)
 
 
 def _record_of(message: backup.SchemaVersion) -> SchemaRecord:
     return SchemaRecord(message.version, message.schema, time_from_proto(message.created_at))
 
 
+def _write_versions(node: NodeClient, request: backup.BackupWriteSchemasRequest) -> backup.BackupWriteSchemasResponse:
+    with closing(node.without_timeout()) if request.ByteSize() > _MAX_TIMED_BYTES else nullcontext(node) as writer:
+        caller = RetryingCaller(writer)
+        return caller.call("/ringward.v1.Backup/WriteSchemas", request, backup.BackupWriteSchemasResponse)
+
+
 def _write_requests(tenant: str, records: Sequence[SchemaRecord]) -> Iterator[backup.BackupWriteSchemasRequest]:
+    """Yield as few requests as the limit on their size allows."""
     request = backup.BackupWriteSchemasRequest(tenant_id=tenant)
     size_bytes = 0
     for record in records:
-        time = time_to_proto(record.created_at)
-        size_bytes += request.versions.add(version=record.version, schema=record.text, created_at=time).ByteSize()
-        if size_bytes >= _MAX_WRITE_BYTES:
+        # The size of a request is at most the sum of those that have one of its versions each.
+        single = backup.BackupWriteSchemasRequest(tenant_id=tenant)
+        single.versions.add(version=record.version, schema=record.text, created_at=time_to_proto(record.created_at))
+        if request.versions and size_bytes + single.ByteSize() > _MAX_WRITE_BYTES:
             yield request
             request = backup.BackupWriteSchemasRequest(tenant_id=tenant)
             size_bytes = 0
+        request.MergeFrom(single)
+        size_bytes += single.ByteSize()
     if request.versions:
         yield request

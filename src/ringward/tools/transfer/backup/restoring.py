@@ -16,7 +16,13 @@ from ringward.tools.client.connection import NodeClient
 from ringward.tools.client.retries import RetryingCaller
 from ringward.tools.documents.documents import UnusableFile
 from ringward.tools.documents.text_file import TextFile
-from ringward.tools.transfer.backup.catalog import restore_tenant, restore_versions, schema_writer, write_version
+from ringward.tools.transfer.backup.catalog import (
+    planned_versions,
+    restore_tenant,
+    restore_versions,
+    schema_writer,
+    write_version,
+)
 from ringward.tools.transfer.backup.export_file import ExportFile
 from ringward.tools.transfer.backup.folder import ExportFolder
 from ringward.tools.transfer.backup.rename_history import ensure_takes_names, planned_steps, with_clauses_of
@@ -43,7 +49,8 @@ def restore_definitions(
     Raises:
         UnusableFile: Nothing has been written, for one of these reasons: the schemas differ and ``choice`` is None; a
             version id of the file has another schema in the tenant; ``write`` would orphan stored rows, and the
-            tenant's latest version is not in the file; or the renames of the file and of the tenant don't fit.
+            tenant's latest version is not in the file; the renames of the file and of the tenant don't fit; or
+            ``planned_versions`` refuses the versions.
         CallFailed: A call to the node failed.
     """
     target = _read_target(node)
@@ -58,6 +65,7 @@ def restore_definitions(
         missing = _missing_versions(state, target, may_replace=choice is not None)
         latest = state.versions[-1].text
         steps = planned_steps(node, target.versions, [*missing, state.versions[-1]])
+        missing = planned_versions(node, target.versions, missing, latest=latest)
         if target.versions and not is_same_schema(target.versions[-1].text, latest):
             # If the tenant's latest version is in the file, the exported tenant has been through this very schema
             # change. Orphans are then reported, and don't stop the import.
@@ -67,7 +75,7 @@ def restore_definitions(
             report_orphans(node, stored, schema, may_refuse=choice == "write" and not is_continued)
         with schema_writer(node, has_steps=bool(steps)) as writer:
             versions = [*target.versions, *(missing if is_dry_run else restore_versions(writer, missing))]
-            # The tenant may have the id of the file's latest version as an older version. Only a new id makes that
+            # The tenant may lack no version, and have the file's latest as an older one. Only a new id makes that
             # schema the latest again.
             if not (is_dry_run or is_same_schema(versions[-1].text, latest)):
                 versions.append(write_version(writer, latest))

@@ -22,7 +22,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.storage.base import SchemaRecord
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.documents.documents import UnusableFile
-from ringward.tools.transfer.backup.catalog import read_versions, restore_versions, write_version
+from ringward.tools.transfer.backup.catalog import planned_versions, read_versions, restore_versions, write_version
 from ringward.tools.transfer.backup.rename_history import renames_in
 from ringward.tools.transfer.backup.schema_versions import is_same_schema
 from ringward.tools.transfer.orphans import report_orphans
@@ -42,8 +42,8 @@ class SchemaUpdate(NamedTuple):
         stored: The versions that the node has, oldest first.
         latest: The schema that checks use afterwards.
         missing: The versions to append, oldest first.
-        rewrite: The text of Permify's latest schema, if the node has it only as an older version. It is then written
-            again, under a new id. Otherwise empty.
+        rewrite: The text of Permify's latest schema, if the node has it only as an older version and lacks no
+            other. It is then written again, under a new id. Otherwise empty.
         problems: Messages about versions that are left out.
     """
 
@@ -87,8 +87,8 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
         choice: What to do if the tenant has a schema of its own here: ``write``, ``force`` or ``keep``.
 
     Raises:
-        UnusableFile: A choice is needed, ``write`` would orphan rows, the latest version does not compile, or the
-            tenant has other names here because of a rename.
+        UnusableFile: A choice is needed, ``write`` would orphan rows, the latest version does not compile, the
+            tenant has other names here because of a rename, or ``planned_versions`` refuses the versions.
     """
     tenant = node.tenant
     stored = read_versions(node)
@@ -121,14 +121,14 @@ def find_schemas(node: NodeClient, snapshot: PermifySnapshot, choice: str | None
             missing.append(record)
         except UnusableFile as error:
             problems.append(f"{error}; requests that pin it fail")
+    missing = planned_versions(node, stored, missing, latest=theirs[-1].text)
     is_latest = is_same_schema([*stored, *missing][-1].text, theirs[-1].text)
     return SchemaUpdate(stored, latest, missing, "" if is_latest else theirs[-1].text, problems)
 
 
 def write_schemas(node: NodeClient, update: SchemaUpdate) -> Sequence[SchemaRecord]:
     """Apply an update; return the new versions with the ids that they have at the node."""
-    written = restore_versions(node, update.missing)
-    return [*written, write_version(node, update.rewrite)] if update.rewrite else written
+    return [write_version(node, update.rewrite)] if update.rewrite else restore_versions(node, update.missing)
 
 
 def read_bundles(snapshot: PermifySnapshot, tenant: str) -> tuple[dict[str, base_pb2.DataBundle], list[str]]:
