@@ -15,7 +15,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
@@ -24,7 +24,7 @@ from math import inf
 from typing import NamedTuple, Protocol
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.erasure import Erasure, PastErasure, TenantHorizon
+from ringward.model.erasure import Erasure, PastErasure, SubjectGrants, TenantHorizon
 from ringward.model.errors import Conflict, ErrorCode, NotFound, SnapshotExpired, TokenFault
 from ringward.model.history import UNKNOWN_AUTHOR, Author, HistoryEntry, HistoryFilter
 from ringward.model.periods import Period, Relationship, text_of_time
@@ -661,6 +661,16 @@ class HistoryStore(Protocol):
 
     async def last_reset(self) -> datetime | None:
         """Return when a change by SQL was last recorded; None if none ever was."""
+
+    async def grants_of(
+        self, tenant: str, subject: EntityRef, *, types: Set[str], relations: Set[str]
+    ) -> SubjectGrants:
+        """Return the grants of a subject that have any row or entry left. This scans the tenant.
+
+        Args:
+            types: The grant types that the subject can hold; not empty.
+            relations: The relations with which it can hold them, and "" if it can hold one directly.
+        """
 
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """Count the erasure of a subject as unfinished, until ``Storage.erase`` succeeds or the tenant is deleted.

@@ -7,6 +7,7 @@ an added relationship may hold its entry itself until it is deleted; see ``stora
     pages.py       searches entries, a page at a time
     retention.py   which old entries are removed
     erasure.py     removes a subject's entries, deleted rows and decisions
+    grants.py      finds the grants of a subject, which its erasure removes too
     scans.py       the windows in which retention and erasure scan a table
     undo.py        reads the entries of the rows that an undo is about
 

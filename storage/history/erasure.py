@@ -13,6 +13,8 @@ subject, so every release removes it together with the subject's other entries.
 A relationship of the subject may stay stored, such as a ban. Its newest entry is hidden instead of removed, or an undo
 would take a later change of its times for its creation, and delete it.
 
+The rows and entries of the subject's grants (``grants.py``) count as the subject's own.
+
 On PostgreSQL a live row may hold its own entry, which moves to the table when the row expires. So those entries are
 redacted before the table's, and none can slip between the two passes.
 """
@@ -30,6 +32,7 @@ from ringward.model.history import RENAME_CALLER, Author, ItemKind
 from ringward.model.tuples import EntityRef
 from ringward.model.turns import give_way
 from ringward.storage.history.entries import HIDE, IS_HIDDEN, KIND, time_in, time_of
+from ringward.storage.history.grants import naming, of_types
 from ringward.storage.history.retention import IS_MARK, removable_rows
 from ringward.storage.history.scans import Sql, SqlRunner, Windows, windows
 from ringward.storage.tables import TUPLES
@@ -55,7 +58,6 @@ _IS_NEWEST_OF_STORED = f"""CASE WHEN kind = {ItemKind.RELATIONSHIP:d} AND NOT ({
 _AUTHOR = ("caller", "request_id", "reason")
 _SET_AUTHOR = "caller = {0}, request_id = {1}, reason = {2}"
 _HAS_TEXTS = "caller = {0} AND request_id = {1} AND reason = {2} AND coalesce(value, '') = {3} AND kind = {4}"
-_IDS = ("entity_id", "subject_id")
 _BOTH = ("entity", "subject")
 _SIDES = {"tuples": _BOTH, "schedule": _BOTH, "attributes": ("entity",)}
 _NO_TENANT = "'(erasure)'"  # no tenant's id has parentheses
@@ -149,7 +151,8 @@ class SubjectEraser:
         if self._report.has_changes and not self._erasure.is_dry_run:
             await self._runner.commit(self._tenant, [*statements, *self._horizon_and_entry(set_number)], author)
         else:
-            await self._execute(self._rows_of("entity").after(f"DELETE FROM ringward.history WHERE {IS_MARK} AND"))
+            (entries,) = naming("entity", [self._mentions.subject], self._of_tenant)
+            await self._execute(entries.after(f"DELETE FROM ringward.history WHERE {IS_MARK} AND"))
         self._report_ids()
         await self._report_definitions()
 
@@ -157,8 +160,9 @@ class SubjectEraser:
         if not self._erasure.is_dry_run:
             await self._runner.execute(statement, locking=locking)
 
-    def _rows_of(self, side: str) -> Sql:
-        return self._of_tenant.then(f"AND {side}_type = {{0}} AND {side}_id = {{1}}", *self._mentions.subject)
+    def _own_rows(self, sides: Sequence[str]) -> Sequence[Sql]:
+        entities = [self._mentions.subject, *self._erasure.grants]
+        return [rows for side in sides for rows in naming(side, entities, self._of_tenant)]
 
     def _horizon_and_entry(self, set_number: str) -> Sequence[Sql]:
         """Return the statements that record the erasure, and set the tenant's horizon if rows are removed.
@@ -186,7 +190,7 @@ class SubjectEraser:
         columns = ", ".join(("id", *TUPLES.columns, *_AUTHOR))
         # The bound leaves out the rows without an entry, also those that have expired before they are redacted.
         by_time = windows(self._runner, "tuples", self._tenant, by=["written_at"], after=[time_of(0)])
-        async for window, rows in self._candidates("tuples", columns, [*_AUTHOR, *_IDS], within=by_time):
+        async for window, rows in self._candidates("tuples", columns, _AUTHOR, sides=_BOTH, within=by_time):
             alike: dict[Author, list[int]] = defaultdict(list)
             for id_, *key, caller, request_id, reason in rows:
                 if self._is_own(key):
@@ -205,7 +209,7 @@ class SubjectEraser:
         """Count and trace the subject's entries, and redact the authors and attribute values of the others."""
         texts = (*_AUTHOR, "value")
         columns = ("id", *TUPLES.columns, "kind", *texts, "changed_at", self._runner.deletion_column, IS_HIDDEN)
-        async for window, rows in self._candidates("history", ", ".join(columns), [*texts, *_IDS]):
+        async for window, rows in self._candidates("history", ", ".join(columns), texts, sides=_BOTH):
             # Entries with the same author and value are redacted by one statement.
             alike: dict[tuple[Any, ...], list[int]] = defaultdict(list)
             for id_, *row, changed_at, is_deletion, is_hidden in rows:
@@ -216,7 +220,7 @@ class SubjectEraser:
                 self._report.history_entries += not is_hidden
                 *_, caller, request_id, _, times_or_value = row
                 # A rename only moves a row to its other name.
-                if (is_deletion or times_or_value) and caller != RENAME_CALLER:
+                if (is_deletion or times_or_value) and caller != RENAME_CALLER and not self._is_void_value(key):
                     request_id = self._mentions.redact_author(Author("", request_id, "")).request_id
                     self._trace.add((key[0], key[2]), time=time_in(changed_at), request_id=request_id)
             for (kind, *names, text), ids in alike.items():
@@ -231,6 +235,12 @@ class SubjectEraser:
                         text if new_value == value else json.dumps(new_value),
                     )
                     await self._execute(update)
+
+    def _is_void_value(self, key: Sequence[str]) -> bool:
+        """Return whether an entry is of the values of a grant that is removed, which ban nobody without the holder."""
+        entity_type, entity_id, name, subject_type, *_ = key
+        is_of_grant = not subject_type and (entity_type, entity_id) in self._erasure.grants
+        return is_of_grant and (entity_type, entity_id, name) not in self._erasure.kept
 
     def _redacted(self, stored: Author, value: object, *, count: int) -> tuple[Author, object] | None:
         """Report ``count`` entries of others, and return their author and value redacted; None if both stay."""
@@ -252,7 +262,7 @@ class SubjectEraser:
         async for _, rows in self._candidates("attributes", columns, ["value"]):
             ids = []
             for id_, type_, entity_id, name, text, expired in rows:
-                if (type_, entity_id) == self._mentions.subject:
+                if self._erasure.removes((type_, entity_id)):
                     continue
                 if not self._mentions.occurs_in(value := json.loads(text)):
                     self._report.similar[f"values of the attribute {type_}${name}"] += self._mentions.resembles(value)
@@ -276,11 +286,11 @@ class SubjectEraser:
         is_written_again = False
         for table, sides in _SIDES.items():
             key = ", ".join(TUPLES.columns) if sides == _BOTH else "entity_type, entity_id, name"
-            async for _, rows in self._candidates(table, f"expired, {key}", [f"{side}_id" for side in sides]):
+            async for _, rows in self._candidates(table, f"expired, {key}", (), sides=sides):
                 for expired, *row in rows:
                     if not self._is_own(row):
                         continue
-                    shape = RowShape.of(row, self._mentions.subject)
+                    shape = self._erasure.shape_of(row)
                     is_kept = tuple(row) in self._erasure.kept
                     # A dry run has deleted nothing, so live rows count too. Otherwise a live row is a later write,
                     # unless the erasure was asked to keep it.
@@ -291,7 +301,7 @@ class SubjectEraser:
                         self._report.left_shapes.add(shape)
                         is_written_again |= not is_kept
             delete = f"DELETE FROM ringward.{table} WHERE expired <= {{0}} AND"
-            removals += [self._rows_of(side).after(delete, self._deletion) for side in sides]
+            removals += [rows.after(delete, self._deletion) for rows in self._own_rows(sides)]
         if is_written_again:
             self._remains(
                 "the subject was written again during the erasure; stop what writes it, and erase again."
@@ -306,18 +316,18 @@ class SubjectEraser:
             statements.insert(
                 0, f"UPDATE ringward.tuples SET {self._runner.release_entry} WHERE caller IS NOT NULL AND"
             )
-        entries = [self._rows_of(side).after(statement) for statement in statements for side in _BOTH]
+        entries = [rows.after(statement) for statement in statements for rows in self._own_rows(_BOTH)]
         # Rows are removed only together with a new horizon, which ``_horizon_and_entry`` sets if rows were counted.
         return [*removals, *entries] if self._report.rows else entries
 
     def _is_own(self, key: Sequence[str]) -> bool:
-        """Return whether the key of a relationship or attribute names the subject.
+        """Return whether the key of a relationship or attribute names the subject or one of its grants.
 
         For other keys, this collects the ids that resemble the subject's.
         """
         # Types are at the places 0 and 3 of a key, and ids at 1 and 4. An attribute's key has only the first pair.
         references = list(zip(key[::3], key[1::3], strict=True))
-        if self._mentions.subject in references:
+        if any(map(self._erasure.removes, references)):
             return True
         for type_, id_ in references:
             if self._mentions.resembles(id_):
@@ -354,12 +364,25 @@ class SubjectEraser:
         self._report.remaining.append(text)
 
     async def _candidates(
-        self, table: str, columns: str, searched: Sequence[str], *, within: Windows | None = None
+        self,
+        table: str,
+        columns: str,
+        searched: Sequence[str],
+        *,
+        sides: Sequence[str] = (),
+        within: Windows | None = None,
     ) -> AsyncIterator[tuple[Sql, Sequence[Sequence[Any]]]]:
-        """Yield each window of a table with the rows in it that may mention the subject."""
-        contains = " OR ".join(map(self._runner.contains, searched))
+        """Yield each window of a table with the rows in it that may mention the subject.
+
+        Args:
+            searched: The columns with texts.
+            sides: The sides of a key on which the subject or one of its grants may be.
+        """
+        types = {grant.type for grant in self._erasure.grants if sides}
+        contains = " OR ".join(map(self._runner.contains, [*searched, *(f"{side}_id" for side in sides)]))
+        contains += of_types(sides, types, after=1)
         async for window, _ in within or windows(self._runner, table, self._tenant):
-            query = window.then(f"AND ({contains})", self._mentions.needle)
+            query = window.then(f"AND ({contains})", self._mentions.needle, *types)
             yield window, await self._runner.fetch(query.after(f"SELECT {columns} FROM ringward.{table} WHERE"))
 
 

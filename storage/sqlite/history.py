@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence, Set
 from datetime import datetime
 from typing import Any
 
-from ringward.model.erasure import PastErasure
+from ringward.model.erasure import PastErasure, SubjectGrants
 from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.renames.log import RenameLog
 from ringward.model.tuples import EntityRef
@@ -15,6 +15,7 @@ from ringward.model.undo import RowUndo, Undo
 from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import HIDE, microseconds_of, time_of
 from ringward.storage.history.erasure import add_mark, read_erasures, read_unfinished, remove_mark
+from ringward.storage.history.grants import find_grants
 from ringward.storage.history.pages import read_history
 from ringward.storage.history.retention import (
     OLD_SCHEMA_ENTRIES,
@@ -101,6 +102,12 @@ class SqliteHistory:
     async def last_reset(self) -> datetime | None:
         """See HistoryStore; this store has no resets."""
         return None
+
+    async def grants_of(
+        self, tenant: str, subject: EntityRef, *, types: Set[str], relations: Set[str]
+    ) -> SubjectGrants:
+        """See HistoryStore."""
+        return await find_grants(self._runner, tenant, subject, types=types, relations=relations)
 
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """See HistoryStore."""

@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import Any
 
 import grpc
 import pytest
 
 from ringward.node.node import open_node
 from ringward.node.settings import DatabaseEngine, DatabaseSettings, GrpcTransport, NodeSettings
-from ringward.node.stores import opened_storage
 from ringward.storage.base import Storage
 from ringward.storage.postgres.settings import PostgresSettings
 from tests.support.api import ON_BOTH, SCHEMA
 from tests.support.client import Client
+from tests.support.store_fixtures import opened_stores  # noqa: F401
 
 
 @pytest.fixture(params=["memory", "postgres"])
@@ -60,22 +58,7 @@ async def channel(node_settings: NodeSettings) -> AsyncIterator[grpc.aio.Channel
 
 
 @pytest.fixture
-def opened_stores(monkeypatch: pytest.MonkeyPatch) -> list[Storage]:
-    """The stores of the nodes that are opened from now on."""
-    stores: list[Storage] = []
-
-    @asynccontextmanager
-    async def opened(*arguments: Any, **options: Any) -> AsyncIterator[Storage]:
-        async with opened_storage(*arguments, **options) as storage:
-            stores.append(storage)
-            yield storage
-
-    monkeypatch.setattr("ringward.node.node.opened_storage", opened)
-    return stores
-
-
-@pytest.fixture
-def node_storage(opened_stores: list[Storage], channel: grpc.aio.Channel) -> Storage:  # noqa: ARG001 - opens the node
+def node_storage(opened_stores: list[Storage], channel: grpc.aio.Channel) -> Storage:  # noqa: ARG001, F811 - opens the node
     """The store behind ``channel``. Ask for it before ``channel`` and ``client``."""
     return opened_stores[0]
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from ringward.engine.plan import Plan
 from ringward.history.facts import FactReader, FoundFact
 from ringward.model.attributes import Attribute
-from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple, id_batches
 from ringward.model.turns import give_way
 from ringward.schema.compiled import (
     Arrow,
@@ -51,11 +51,12 @@ class FoundBan(NamedTuple):
     operand: str
 
 
-def filters_of(subject: EntityRef) -> tuple[TupleFilter, TupleFilter, AttributeFilter]:
-    """Return filters that together select all facts of a subject."""
-    type_ = subject.type
-    ids = (subject.id,)
-    return TupleFilter(type_, ids), TupleFilter(subject_type=type_, subject_ids=ids), AttributeFilter(type_, ids)
+def filters_of(*entities: EntityRef) -> Iterator[TupleFilter | AttributeFilter]:
+    """Yield filters that together select all facts of some entities."""
+    for type_, ids in id_batches(entities):
+        yield TupleFilter(type_, ids)
+        yield TupleFilter(subject_type=type_, subject_ids=ids)
+        yield AttributeFilter(type_, ids)
 
 
 class EntityContents:

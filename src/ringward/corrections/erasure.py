@@ -2,12 +2,14 @@
 
 Unless the caller lifts the subject's bans, the deletion looks for them under the tenant's lock. So it also finds a ban
 that was written after a dry run, or after this call began.
+
+The grants that store the subject's relationships with a condition are erased with it. A kept ban keeps its whole grant.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence, Set
+from collections.abc import AsyncIterator, Callable, Collection, Sequence, Set
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -20,13 +22,15 @@ from ringward.history.facts import FactReader, FoundFact
 from ringward.history.lost_past import Loss, lost_permissions
 from ringward.history.moments import version_at
 from ringward.model.attributes import Attribute
-from ringward.model.erasure import ErasedRows, Erasure, SubjectMentions, is_distinctive
+from ringward.model.erasure import ErasedRows, Erasure, SubjectGrants, SubjectMentions, is_distinctive
 from ringward.model.errors import ErrorCode, FailedPrecondition, InvalidRequest, InvalidSchema, LimitExceeded, NotFound
 from ringward.model.history import Author, HistoryFilter
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import WILDCARD, EntityRef
 from ringward.model.undo import RowKey
 from ringward.proto.ringward.v1 import erasure_pb2 as pb
+from ringward.schema.compiled import CompiledSchema
+from ringward.schema.grants import grant_types
 from ringward.storage.base import AtomicChange, Head, RequiredSchema, Storage
 from ringward.storage.reads import PageRequest
 from ringward.storage.renames.twins import forms_of
@@ -34,6 +38,7 @@ from ringward.storage.scans.id_scans import ReadIdStep
 
 SETTLE_S = 2.0  # the minimum pause between the deletion and the removal of its rows
 _ROWS_PER_SETTLING = 20_000  # so many deleted rows add another ``SETTLE_S``, since watchers need longer for them
+_SCHEMAS_PER_PAGE = 50
 
 _DRY_RUN = "dry-run:"  # marks a node in ``erased_at`` that has erased nothing
 _OUT_OF_REACH = (
@@ -68,7 +73,7 @@ class _SubjectFacts(NamedTuple):
     """What a tenant has of a subject.
 
     Attributes:
-        kept: The keys of the bans, if the caller keeps them.
+        kept: The keys of the bans and of their grants, if the caller keeps them.
         deleted: The keys of the other facts.
     """
 
@@ -115,13 +120,21 @@ class ErasureService:
             raise NotFound(f"tenant {tenant!r} has no schema", ErrorCode.SCHEMA_NOT_FOUND)
         plan = await self._latest_plan(tenant, head)
         mentions = await self._mentions_of(tenant, subject, plan)
-        facts = await _find(FactReader.at(self._storage, tenant, head.snapshot), request, mentions, plan, head)
+        grants, shared_grants = await self._grants_of(tenant, subject)
+        reader = FactReader.at(self._storage, tenant, head.snapshot)
+        facts = await _find(reader, request, mentions, grants, plan=plan, head=head)
         author = _author_of(mentions)
         deletion = head.snapshot
         deleted = len(facts.deleted)
         if not request.dry_run:
-            deletion, deleted, facts = await self._delete(request, mentions, facts, author)
-        erasure = Erasure(tenant, mentions, request.dry_run, facts.kept)
+            deletion, deleted, facts = await self._delete(request, mentions, grants, facts=facts, author=author)
+            # A grant that was written since the first search has lost only its holder, and must be reported.
+            grants = {**grants, **(await self._grants_of(tenant, subject)).own}
+        erasure = Erasure(tenant, mentions, request.dry_run, facts.kept, grants)
+        erasure.report.remaining += (
+            f"the id of the grant {grant} is a hash of the subject, but it has other holders too; erase it too"
+            for grant in sorted(shared_grants)
+        )
         # The caller passes ``erased_at`` on from node to node. A dry run at a node must not count for a real erasure.
         erased_at = {name for name in request.erased_at if request.dry_run or not name.startswith(_DRY_RUN)}
         erased_at.add(_DRY_RUN + self._logs.node if request.dry_run else self._logs.node)
@@ -157,6 +170,34 @@ class ErasureService:
                 )
         return response
 
+    async def _grants_of(self, tenant: str, subject: EntityRef) -> SubjectGrants:
+        """Return the subject's grants, also those of types that only an earlier schema version has."""
+        types: set[str] = set()
+        relations: set[str] = set()
+        async for schema in self._schemas_with_conditions(tenant):
+            for grant in grant_types(schema):
+                holders = schema.entities[grant.name].relations[grant.holder]
+                if held := {target.relation for target in holders if target.type == subject.type}:
+                    types.add(grant.name)
+                    relations |= held
+        if not types:
+            return SubjectGrants({})
+        return await self._storage.history.grants_of(tenant, subject, types=types, relations=relations)
+
+    async def _schemas_with_conditions(self, tenant: str) -> AsyncIterator[CompiledSchema]:
+        """Yield the tenant's schemas that may have grant types, without compiling the others."""
+        wanted = PageRequest(_SCHEMAS_PER_PAGE)
+        while True:
+            page = await self._storage.schemas.read_page(tenant, wanted)
+            for record in page.items:
+                # The rule of a grant calls this function.
+                if "parameters" in record.text:
+                    with suppress(InvalidSchema, LimitExceeded):
+                        yield (await self._invoker.resolver.plan(tenant, record.version)).schema
+            if not page.next_token:
+                return
+            wanted = PageRequest(_SCHEMAS_PER_PAGE, page.next_token)
+
     async def _lost_past(self, tenant: str, rows: ErasedRows) -> list[Loss]:
         """Return the largest loss of each permission, under the schemas of all moments that can be asked about."""
         versions = await self._storage.schemas.stored_times(tenant)
@@ -176,7 +217,13 @@ class ErasureService:
         return list(losses.values())
 
     async def _delete(
-        self, request: pb.EraseSubjectRequest, mentions: SubjectMentions, facts: _SubjectFacts, author: Author
+        self,
+        request: pb.EraseSubjectRequest,
+        mentions: SubjectMentions,
+        grants: Collection[EntityRef],
+        *,
+        facts: _SubjectFacts,
+        author: Author,
     ) -> tuple[Snapshot, int, _SubjectFacts]:
         """Begin the erasure and delete the subject's facts; return the commit, their number, and what it has found."""
         tenant = request.tenant_id
@@ -186,9 +233,9 @@ class ErasureService:
         async def find(plan: Plan, head: Head, read_step: ReadIdStep) -> Set[RowKey]:
             nonlocal facts
             reader = FactReader(read_step)
-            facts = await _find(reader, request, mentions, plan, head)
+            facts = await _find(reader, request, mentions, grants, plan=plan, head=head)
             # SQL may have deleted a relationship and left its times.
-            return {*facts.deleted, *await reader.timed_keys_of(mentions.subject)} - facts.kept
+            return {*facts.deleted, *await reader.timed_keys_of(mentions.subject, *grants)} - facts.kept
 
         while not request.lift_bans:
             head = await self._storage.head(tenant)
@@ -210,7 +257,7 @@ class ErasureService:
             else:
                 return commit, len(facts.deleted), facts
         async with self._invoker.writes.writing(tenant):
-            change = AtomicChange(deletes=filters_of(mentions.subject))
+            change = AtomicChange(deletes=[*filters_of(mentions.subject, *grants)])
             commit, deleted = await self._storage.apply(tenant, change, author=author)
         return commit, deleted, facts
 
@@ -240,9 +287,15 @@ class ErasureService:
 
 
 async def _find(
-    reader: FactReader, request: pb.EraseSubjectRequest, mentions: SubjectMentions, plan: Plan | None, head: Head
+    reader: FactReader,
+    request: pb.EraseSubjectRequest,
+    mentions: SubjectMentions,
+    grants: Collection[EntityRef],
+    *,
+    plan: Plan | None,
+    head: Head,
 ) -> _SubjectFacts:
-    """Return the subject's facts, or raise if a real erasure finds bans and has no choice about them."""
+    """Return the facts of the subject and its grants, or raise if a real erasure has no choice about bans."""
     facts = await reader.facts_of(mentions.subject)
     bans = await bans_of_subject(reader, plan, mentions.subject, facts) if plan else []
     if bans and not (request.keep_bans or request.lift_bans or request.dry_run):
@@ -253,7 +306,11 @@ async def _find(
         )
     # Deleting the twin of a ban would delete the ban too.
     kept = {form for ban in bans if request.keep_bans for form in forms_of(ban.fact.key, head.renames)}
-    return _SubjectFacts(bans, kept, [fact.key for fact in facts if fact.key not in kept])
+    # If the holder of a grant is a ban, the ban needs the grant's link and values too.
+    banning = {ban.fact.entity for ban in bans if request.keep_bans and ban.fact.entity in grants}
+    kept.update(fact.key for fact in await reader.facts_of(*banning))
+    keys = dict.fromkeys(fact.key for fact in (*facts, *await reader.facts_of(*grants)))
+    return _SubjectFacts(bans, kept, [key for key in keys if key not in kept])
 
 
 def _actor_types(plan: Plan) -> set[str]:

@@ -58,15 +58,16 @@ class FactReader:
         """Return the reader of a snapshot."""
         return cls(partial(storage.keys.id_step, tenant, snapshot))
 
-    async def facts_of(self, subject: EntityRef) -> list[FoundFact]:
-        """Return the facts that have a subject on either side."""
-        facts = [fact async for some in self.own_facts([subject]) for fact in some]
-        facts += [fact async for some in self.references([subject]) for fact in some]
+    async def facts_of(self, *entities: EntityRef) -> list[FoundFact]:
+        """Return the facts that have one of some entities on either side."""
+        facts = [fact async for some in self.own_facts(entities) for fact in some]
+        facts += [fact async for some in self.references(entities) for fact in some]
         return list(dict.fromkeys(facts))
 
-    async def timed_keys_of(self, subject: EntityRef) -> list[RelationTuple]:
-        """Return the relationships with a subject on either side whose times are stored."""
-        scans = (self._times(side, subject.type, {subject.id}) for side in (_BY_ENTITY, _BY_SUBJECT))
+    async def timed_keys_of(self, *entities: EntityRef) -> list[RelationTuple]:
+        """Return the relationships with one of some entities on either side whose times are stored."""
+        by_type = _ids_by_type(entities).items()
+        scans = (self._times(side, type_, ids) for type_, ids in by_type for side in (_BY_ENTITY, _BY_SUBJECT))
         return [row.relationship for scan in scans async for rows in scan for row in rows]
 
     async def own_facts(self, entities: Iterable[EntityRef]) -> AsyncIterator[Sequence[FoundFact]]:

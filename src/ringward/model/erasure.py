@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from datetime import datetime
 from hashlib import blake2b
@@ -84,6 +84,18 @@ class ErasedRows(NamedTuple):
     left: frozenset[RowShape] = frozenset()
 
 
+class SubjectGrants(NamedTuple):
+    """The entities that store a subject's relationships with a condition; see ``schema/grants.py``.
+
+    Attributes:
+        own: Those that are erased with the subject, each with the relation of its holder if that is a userset.
+        shared: Those whose id is derived from the subject's, but which have or had other holders too.
+    """
+
+    own: Mapping[EntityRef, str]
+    shared: Set[EntityRef] = frozenset()
+
+
 @dataclass(slots=True)
 class ErasureReport:
     """What an erasure did, or in a dry run would do.
@@ -119,14 +131,34 @@ class Erasure:
     """One erasure in progress; the store and the decision log add to its report.
 
     Attributes:
-        kept: The bans that stay stored.
+        kept: The bans that stay stored, with all rows of their grants.
+        grants: See ``SubjectGrants.own``.
     """
 
     tenant: str
     mentions: SubjectMentions
     is_dry_run: bool = False
     kept: Set[RelationTuple | EntityAttribute] = frozenset()
+    grants: Mapping[EntityRef, str] = field(default_factory=dict)
     report: ErasureReport = field(default_factory=ErasureReport)
+
+    def removes(self, entity: tuple[str, str]) -> bool:
+        """Return whether an entity is the subject or one of its grants."""
+        return entity == self.mentions.subject or entity in self.grants
+
+    def shape_of(self, key: Sequence[str]) -> RowShape:
+        """Return the shape of a row of the subject or of one of its grants.
+
+        A grant matters only to its holder. So its link counts as the relationship that the grant stands for, and its
+        stored values count as an attribute of the erased entity. Other subjects then keep their past.
+        """
+        subject = self.mentions.subject
+        shape = RowShape.of(key, subject)
+        if not shape.subject_type:
+            return shape._replace(is_entity_erased=True)
+        if (relation := self.grants.get(EntityRef(key[3], key[4]))) is None:
+            return shape
+        return shape._replace(subject_type=subject.type, subject_relation=relation, is_subject_erased=True)
 
     @property
     def rows(self) -> ErasedRows:

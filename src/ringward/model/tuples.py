@@ -11,6 +11,10 @@ relation tuple is, as it stands, the parameter row of the stores' statements.
 from __future__ import annotations
 
 import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from hashlib import sha256
+from itertools import batched
 from typing import NamedTuple
 
 from ringward.model.errors import ErrorCode, InvalidRequest
@@ -21,6 +25,8 @@ ELLIPSIS_RELATION = "..."
 WILDCARD = "*"
 """The id that stands for every subject of a type, in a relation that declares ``@type:*``. Elsewhere a plain id."""
 
+_IDS_PER_BATCH = 500
+_GRANT_ID = re.compile("[0-9a-f]{32}")
 _SEPARATORS = frozenset(":#@")
 _plain_text = re.compile(rf"({NAME}):({ASCII_ID})#({NAME})@({NAME}):({ASCII_ID}|\*)(?:#({NAME}))?").fullmatch
 
@@ -155,3 +161,26 @@ def plain_tuple(text: str) -> RelationTuple | None:
     """
     found = _plain_text(text)
     return found and tuple.__new__(RelationTuple, found.groups(""))
+
+
+def id_batches(entities: Iterable[EntityRef]) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Yield the types of some entities with their ids, in batches that are small enough for one statement."""
+    ids: dict[str, list[str]] = defaultdict(list)
+    for entity in entities:
+        ids[entity.type].append(entity.id)
+    for type_, of_type in ids.items():
+        for some in batched(of_type, _IDS_PER_BATCH, strict=False):
+            yield type_, some
+
+
+def grant_id(row: RelationTuple) -> str:
+    """Return the id of a relationship's grant; see ``schema/grants.py``.
+
+    The id leaves out the relation, which may be renamed; the grant's type stands for it.
+    """
+    return sha256(f"{row.entity}@{row.subject}".encode()).hexdigest()[:32]
+
+
+def is_grant_id(id_: str) -> bool:
+    """Return whether an id has the form of those that ``grant_id`` returns."""
+    return _GRANT_ID.fullmatch(id_) is not None

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from hashlib import sha256
 from typing import NamedTuple
 
 from ringward.model.attributes import EntityAttribute
@@ -54,14 +53,6 @@ class GrantType(NamedTuple):
             RelationTuple(self.name, id_, self.holder, *row.subject),
             EntityAttribute(self.name, id_, self.stored),
         )
-
-
-def grant_id(row: RelationTuple) -> str:
-    """Return the id of a relationship's grant.
-
-    The id leaves out the relation, which may be renamed; the grant's type stands for it.
-    """
-    return sha256(f"{row.entity}@{row.subject}".encode()).hexdigest()[:32]
 
 
 def grant_types(schema: CompiledSchema) -> Iterator[GrantType]:

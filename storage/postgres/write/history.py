@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Sequence, Set
 from datetime import datetime
 from typing import Any, cast
 
 import asyncpg
 
-from ringward.model.erasure import PastErasure
+from ringward.model.erasure import PastErasure, SubjectGrants
 from ringward.model.history import HistoryEntry, HistoryFilter
 from ringward.model.renames.log import RenameLog, rename_log_of
 from ringward.model.tuples import EntityRef
@@ -17,6 +17,7 @@ from ringward.model.undo import RowUndo, Undo, plan_lost
 from ringward.storage.base import RetentionReport
 from ringward.storage.history.entries import COLUMNS, HIDE, microseconds_of, time_of
 from ringward.storage.history.erasure import MARKS, add_mark, read_erasures, read_unfinished, remove_mark
+from ringward.storage.history.grants import find_grants
 from ringward.storage.history.pages import HistoryScan, read_history
 from ringward.storage.history.retention import (
     LAST_TRUNCATION,
@@ -207,6 +208,12 @@ class PostgresHistory:
         """See HistoryStore."""
         ((time,),) = await self._pool.fetch(_LAST_RESET)
         return cast("datetime | None", time)
+
+    async def grants_of(
+        self, tenant: str, subject: EntityRef, *, types: Set[str], relations: Set[str]
+    ) -> SubjectGrants:
+        """See HistoryStore."""
+        return await find_grants(self._runner, tenant, subject, types=types, relations=relations)
 
     async def begin_erasure(self, tenant: str, subject: EntityRef) -> None:
         """See HistoryStore."""

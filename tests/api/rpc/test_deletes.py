@@ -7,10 +7,9 @@ from unittest.mock import AsyncMock
 import grpc
 import pytest
 
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import RelationTuple, grant_id
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.base.v1 import service_pb2 as pb
-from ringward.schema.grants import grant_id
 from ringward.storage.base import AtomicChange, Changeset
 from ringward.tools.client.change_request import PatternChange, apply_request, delete_request
 from ringward.tools.client.data_text import DataPattern, parse_item

@@ -19,10 +19,10 @@ from ringward.api.rpc.writes.write_schemas import WriteSchemas
 from ringward.engine.plan import Plan
 from ringward.model.attributes import EntityAttribute
 from ringward.model.caller import Allowance
-from ringward.model.tuples import WILDCARD, RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple, grant_id
 from ringward.model.turns import give_way, in_slices
 from ringward.schema.compiled import RelationTarget
-from ringward.schema.grants import GrantType, grant_id, grant_types
+from ringward.schema.grants import GrantType, grant_types
 from ringward.storage.base import Changeset, Storage
 from ringward.storage.matches import matching_tuples
 from ringward.storage.reads import AttributeFilter, DataFilter, TupleFilter, filter_for

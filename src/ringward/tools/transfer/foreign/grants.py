@@ -15,9 +15,9 @@ from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
 from ringward.model.errors import InvalidRequest
 from ringward.model.identifiers import id_fault
 from ringward.model.periods import Relationship
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import RelationTuple, grant_id
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.grants import GrantType, grant_id, grant_types
+from ringward.schema.grants import GrantType, grant_types
 from ringward.schema.rules.rule_functions import Parameter, parse_values, typed_values
 from ringward.tools.client.change_request import PatternChange
 from ringward.tools.client.data_text import DataItem, DataPattern
