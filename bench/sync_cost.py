@@ -128,6 +128,7 @@ class _SyncBench:
         finally:
             if worker.returncode is None:
                 worker.terminate()
+                worker.send_signal(signal.SIGCONT)  # a stopped one would never end
             await worker.wait()
 
     async def _until_compared(self) -> None:
