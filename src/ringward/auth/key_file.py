@@ -111,7 +111,8 @@ def remaining_keys(keys: Sequence[NamedKey], *, valid: bytes, invalid: bytes) ->
         valid: The content from which they were read.
         invalid: The content after the edit.
     """
-    before, after = _mentioned_digests(valid), _mentioned_digests(invalid)
+    before = _mentioned_digests(valid)
+    after = _mentioned_digests(invalid)
     if not any(key.digest in after for key in keys):
         return keys
     # A key with blanks or quotes in it is found in neither text, and stays.
