@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import order, reconciliation
+from ringward.sdk.outbox import mixed_changes, order, reconciliation
 from ringward.sdk.outbox.leases import leased
 from ringward.sdk.rows import StoredRows
 from tests.support.extended import if_extended
@@ -280,6 +280,62 @@ def test_a_repair_that_cannot_follow_the_recorded_changes_only_takes_access_away
         assert (app.allows("eve"), app.allows("ann", 3)) == (False, False)
     app.command("reconcile", "--repair")
     assert (app.allows("eve"), app.allows("ann", 3)) == (False, True)
+
+
+MANY_DOCUMENTS = "INSERT INTO documents SELECT generate_series(4, 40), 3"
+CROWDS = {
+    "documents move": [["UPDATE documents SET parent = 1 WHERE id > 3"]],
+    "a team grows": [[f"INSERT INTO members VALUES (1, 'u{number}')"] for number in range(20)],
+    "one transaction changes documents and a team": [
+        ["UPDATE documents SET parent = 1 WHERE id > 3", "INSERT INTO members VALUES (2, 'cy')"]
+    ],
+}
+
+
+@pytest.fixture
+def small_batches(monkeypatch):
+    monkeypatch.setattr(mixed_changes, "BATCH_SIZE", 8)
+
+
+@pytest.mark.usefixtures("small_batches")
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 4))])
+@pytest.mark.parametrize("crowd", CROWDS)
+def test_small_transactions_stay_whole_beside_more_mixed_changes_than_a_batch_takes(empty, monkeypatch, crowd, seed):
+    set_up(app := empty, is_mixed=True)
+    app.change(MANY_DOCUMENTS, TEAM_VIEWS_FOLDER, "INSERT INTO document_shares VALUES (4, 'barred', NULL, 1)")
+    app.change(EVE_IN_TEAM, "UPDATE documents SET parent = 3 WHERE id = 1")
+    small = [
+        ["DELETE FROM members WHERE person = 'eve'"],
+        ["UPDATE documents SET parent = 2 WHERE id = 3"],
+        ["UPDATE documents SET parent = 3 WHERE id = 2", "INSERT INTO members VALUES (1, 'ann')"],
+    ]
+    assert wrong_allows(app, monkeypatch, seeded(seed), [CROWDS[crowd] + small], is_mixed=True, per_call=[5]) == []
+
+
+@pytest.mark.usefixtures("small_batches")
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
+def test_any_backlog_of_mixed_changes_arrives(empty, monkeypatch, seed):
+    random = seeded(seed)
+    set_up(app := empty, is_mixed=True)
+    app.change(MANY_DOCUMENTS)
+
+    def bulk_change(random):
+        last = random.randint(16, 40)
+        return random.choice(
+            [
+                f"UPDATE documents SET parent = {random.randint(1, 3)} WHERE id BETWEEN {last - 12} AND {last}",
+                f"INSERT INTO members SELECT n % 2 + 1, 'u' || n FROM generate_series({last - 12}, {last}) AS n",
+                f"DELETE FROM members WHERE person > 'u{last}'",
+            ]
+        )
+
+    changes = [share_change, link_change, bulk_change]
+    backlogs = (
+        [[random.choice(changes)(random) for _ in range(2)] for _ in range(random.randint(1, 8))]
+        for _ in range(20 if seed else 2)
+    )
+    wrong_allows(app, monkeypatch, random, backlogs, is_mixed=True, per_call=[5, 1000])
+    assert "0 missing, 0 extra" in app.command("reconcile")
 
 
 def test_more_mixed_changes_than_a_batch_takes_arrive_too(empty):

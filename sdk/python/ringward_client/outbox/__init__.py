@@ -13,7 +13,8 @@ those that Ringward has. A *watch* is a group of columns that a trigger observes
     delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet),
                  wanted.py (one value for each row), missing_rows.py (deleted rows)
     safety       withholding.py (writes, but no new grants while a ban may be missing), order.py (what must be written
-                 first) with change_times.py, links.py (inherited bans), denials.py (what may deny) with groups.py
+                 first) with change_times.py and mixed_changes.py, links.py (inherited bans), denials.py (what may deny)
+                 with groups.py
     when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py
     comparing    reconciliation.py (everything, and repairs), drift.py (in the background, and only reports),
                  twins.py (leaves out the other name of a renamed relation)

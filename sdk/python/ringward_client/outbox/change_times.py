@@ -62,6 +62,12 @@ class ChangeTimes:
             return _joined(self._spans[key], self._spans.get(owner))
         return self.by_entity.get(owner, ChangeSpan())
 
+    def parts(self) -> Iterator[tuple[str, ChangeSpan]]:
+        """Yield the entity and the span of each part that can be delivered without the others."""
+        yield from ((entity, span) for entity, span in self.by_entity.items() if not self._is_divided(entity))
+        rows = ((key[0], span) for key, span in self._spans.items() if not isinstance(key, str))
+        yield from ((entity, span) for entity, span in rows if self._is_divided(entity))
+
     def marks_for(self, changes: Iterable[tuple[str, Difference]], marks: Collection[Mark]) -> Iterator[Mark]:
         """Yield the marks that stand for some rows, each of which is given with its owner."""
         keys = {self._key_of(owner, change) or owner for owner, change in changes}
@@ -69,6 +75,9 @@ class ChangeTimes:
             return
         marked = {each.entity for each in marks}
         yield from (Mark(each, None) for each in keys if isinstance(each, str) and each not in marked)
+        # No mark names such a row, and ``parts`` must see that it has the span of its whole entity.
+        divided = (each for each in keys if isinstance(each, str) and each in marked and self._is_divided(each))
+        yield from (Mark(each, self.by_entity[each].newest) for each in divided)
         # A mark that names no subject may have changed any row, so its time passes to those that remain.
         times = defaultdict(set)
         for mark in marks:
@@ -79,6 +88,10 @@ class ChangeTimes:
                 yield mark
             elif not keys.isdisjoint(self._rows_of(mark)):
                 yield from (mark._replace(changed_at=at) for at in (mark.changed_at, *times[mark.entity]))
+
+    def _is_divided(self, entity: str) -> bool:
+        """Return whether each mark of an entity names a row that has a span of its own."""
+        return entity not in self._spans and entity not in self._undivided and self._is_linked(entity)
 
     def _rows_of(self, mark: Mark) -> list[_RowKey]:
         """Return the relationships that a mark stands for; none if it names no subject."""

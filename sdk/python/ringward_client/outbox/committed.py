@@ -10,7 +10,6 @@ from typing import NamedTuple
 from ..declarations import InvalidDeclaration
 from ..errors import CallFailed, Unavailable
 from .delivery import Delivery
-from .order import with_mixed
 from .receipts import Receipt
 from .resolution import resolve
 from .tables import BATCH_SIZE, Database, due_entities, receipted_entities
@@ -82,7 +81,7 @@ def _deliver(delivery: Delivery, entities: Collection[str]) -> None:
         resolve(database, due)
         others = [each for each in due if each.partition(":")[0] in database.declarations]
         results = [
-            *delivery.deliver_waiting(with_mixed(database, [*others, *waiting]), wait_s=deadline - time.monotonic())
+            *delivery.deliver_waiting(delivery.with_mixed([*others, *waiting]), wait_s=deadline - time.monotonic())
         ]
         has_time = time.monotonic() < deadline and len(due) <= BATCH_SIZE // 2
 

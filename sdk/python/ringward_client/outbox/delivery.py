@@ -24,7 +24,8 @@ from .journal import JournalEntry
 from .leases import Heartbeat, leased
 from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
 from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
-from .order import DeliveryStage, Order, with_mixed
+from .mixed_changes import mixed_backlog
+from .order import DeliveryStage, Order
 from .selections import Selection, read_wanted, whole_entities, within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
 from .triggers.installation import audit
@@ -131,6 +132,11 @@ class Delivery:
         """
         return without_twins(rows, self.database.declarations, self.stored)
 
+    def with_mixed(self, entities: Iterable[str]) -> list[str]:
+        """Return the entities whose mixed rows must now be written in one batch, followed by some others."""
+        backlog = mixed_backlog(self.database, Denials(self.stored, self.definitions))
+        return [*dict.fromkeys([*backlog.entities, *entities])]
+
     def deliver_waiting(
         self,
         entities: Iterable[str],
@@ -155,7 +161,7 @@ class Delivery:
             if not waiting or waiting == earlier:
                 break
             earlier = waiting
-            entities = with_mixed(self.database, waiting)
+            entities = self.with_mixed(waiting)
         if waiting:
             yield BatchResult((), waiting=waiting)
 

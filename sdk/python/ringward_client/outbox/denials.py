@@ -123,7 +123,7 @@ def members_in(definitions: Collection[Any]) -> set[str]:
 def _excluded_names(definition: Any) -> set[str]:
     """Return the names that a type's permissions have after ``not``, also by way of its other permissions."""
     rewrites = [*field_values([*definition.permissions.values()], "rewrite")]
-    excluding = []
+    excluding: list[Any] = []
     for rewrite in rewrites:  # it grows by the nested ones
         rewrites += field_values(rewrite.children, "rewrite")
         excluding += rewrite.children[1:] if rewrite.rewrite_operation == _EXCLUSION else ()

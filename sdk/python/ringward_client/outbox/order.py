@@ -5,18 +5,17 @@ changes any entities at once, but a backlog needs many. Changes are then written
 change that is no later has passed the stages before it. Entities that are not linked never wait for each other, since
 no check reads two of them. An entity that must wait keeps its marks, with the stage in ``due_at``.
 
-Mixed rows have no safe order among themselves, so they also wait for each other, and are then written in one request.
-An *urgent* one only takes access away (groups.py), and so overtakes earlier transactions. More of them than a batch
-takes need several requests; docs/adr/0022 has the limits.
+Mixed rows have no safe order among themselves, so they also wait for each other, and are then written in the groups of
+mixed_changes.py. An *urgent* one only takes access away (groups.py), and so overtakes earlier transactions.
+docs/adr/0022 has the limits of both.
 """
 # ruff: noqa: S608 - constants
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from enum import IntEnum
-from functools import cached_property
 from math import inf
 from typing import NamedTuple
 
@@ -24,7 +23,6 @@ from .change_times import ChangeSpan, ChangeTimes
 from .denials import Denials
 from .tables import (
     BATCH_SIZE,
-    IS_NEXT,
     IS_OF_ENTITY,
     OLDEST_OF_STAGE,
     Database,
@@ -80,6 +78,7 @@ class Turns:
         self._horizons = {is_linked: [*times] for is_linked, times in horizons.items()}
         self._denials = denials
         self._is_together = False
+        self._deferred = set[TurnClaim]()
         self.waiting: dict[str, DeliveryStage] = {}
 
     def keep_together(self, mixed: Collection[TurnClaim]) -> None:
@@ -90,7 +89,7 @@ class Turns:
         while True:
             admitted = []
             for claim in left:
-                if self._is_turn_of(claim, DeliveryStage.ADD_MIXED):
+                if self.is_turn_of(claim, DeliveryStage.ADD_MIXED):
                     admitted.append(claim)
                 else:
                     self._hold_back(claim, DeliveryStage.ALLOW)
@@ -98,15 +97,22 @@ class Turns:
                 return
             left = admitted
 
+    def defer(self, mixed: Iterable[TurnClaim]) -> None:
+        """Make some changes of mixed rows wait for a later delivery. Call it in place of ``keep_together``."""
+        self._deferred.update(mixed)
+
     def admits(self, claim: TurnClaim, stage: DeliveryStage) -> bool:
         """Return whether a change may be written, and otherwise make its owner wait. Ask in the order of the stages."""
-        if self._is_turn_of(claim, stage):
+        if self.is_turn_of(claim, stage):
             return True
         self.waiting.setdefault(claim.owner, stage)
         self._hold_back(claim, stage + 1)
         return False
 
-    def _is_turn_of(self, claim: TurnClaim, stage: DeliveryStage) -> bool:
+    def is_turn_of(self, claim: TurnClaim, stage: DeliveryStage) -> bool:
+        """Return whether a change may be written, as far as is known now."""
+        if stage.is_mixed and claim in self._deferred:
+            return False
         times = self._horizons[self._denials.is_linked(claim.owner)]
         # The horizon of the last stage is the oldest change that may still have a mixed row.
         horizons = (times[stage], times[DeliveryStage.ALLOW] if stage.is_mixed and self._is_together else inf)
@@ -182,20 +188,21 @@ class Order:
             for each in entities
         )
 
-    def turns(self, mixed: Collection[TurnClaim]) -> Turns:
-        """Begin to decide what is written, given the changes for ``Turns.keep_together``."""
+    def turns(self, mixed: Collection[TurnClaim], split_until: Callable[[], float | None]) -> Turns:
+        """Begin to decide what is written.
+
+        Args:
+            mixed: The changes of mixed rows.
+            split_until: Returns ``MixedBacklog.split_until``.
+        """
         turns = Turns(self._horizons, self._denials)
-        if mixed and not self.is_crowded:
+        may_write = not self.is_alone and any(turns.is_turn_of(each, DeliveryStage.ADD_MIXED) for each in mixed)
+        if may_write and (until := split_until()) is not None:
+            later = (each for each in mixed if self._spans.get(each.owner, ChangeSpan()).oldest > until)
+            turns.defer(each for each in later if not each.is_urgent)
+        else:
             turns.keep_together(mixed)
         return turns
-
-    @cached_property
-    def is_crowded(self) -> bool:
-        """Whether more changes of mixed rows wait than one delivery takes."""
-        if self.is_alone:
-            return False
-        with self._database.transaction(is_snapshot=True) as transaction:
-            return len(_mixed_marks(self._database, transaction)) == BATCH_SIZE
 
     def _has_others(self, transaction: Transaction) -> bool:
         start = f"SELECT 1 FROM ringward_outbox WHERE {IS_OF_ENTITY} AND"
@@ -232,15 +239,6 @@ class Order:
         return [inf if each is None else each for each in times]
 
 
-def with_mixed(database: Database, entities: Iterable[str]) -> list[str]:
-    """Return the entities whose mixed rows must now be written in one batch, followed by some others."""
-    with database.transaction(is_snapshot=True) as transaction:
-        marks = _mixed_marks(database, transaction)
-    is_due = len(marks) < BATCH_SIZE and any(is_next for _, is_next in marks)
-    mixed = [unqualified(name, transaction.tenant) for name, _ in marks] if is_due else []
-    return [*dict.fromkeys([*mixed, *entities])]
-
-
 def marked_entities(database: Database, *, until: float = inf) -> dict[str, float]:
     """Return the entities whose changes up to a time are neither delivered nor refused, each with its newest's time."""
     with database.transaction(is_snapshot=True) as transaction:
@@ -251,14 +249,6 @@ def marked_entities(database: Database, *, until: float = inf) -> dict[str, floa
             [until, *patterns],
         )
     return {unqualified(name, transaction.tenant): newest for name, newest in rows}
-
-
-def _mixed_marks(database: Database, transaction: Transaction) -> Sequence[tuple[str, bool]]:
-    """Return the names of up to a batch of marks that wait in a mixed stage, each with whether it is due."""
-    of_kinds, patterns = of_types(transaction, database.declarations)
-    is_mixed = f"due_at BETWEEN {-DeliveryStage.REMOVE_MIXED} AND {-DeliveryStage.ADD_MIXED}"
-    statement = f"SELECT entity, {IS_NEXT} FROM ringward_outbox WHERE {is_mixed} AND {of_kinds} LIMIT {BATCH_SIZE}"
-    return transaction.execute(statement, patterns)
 
 
 def _has_marks_of(transaction: Transaction, kinds: Collection[str]) -> bool:

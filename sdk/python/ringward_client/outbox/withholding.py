@@ -1,7 +1,8 @@
 """Writes the differences of a delivery in order, and withholds the new grants of an entity that may lack a ban.
 
 The changes normally share one transaction, or at least those of each entity do. Only if that fails, or order.py has
-one of them wait, does the schema matter, and the changes are made stage by stage. The mixed rows still share one.
+one of them wait, does the schema matter, and the changes are made stage by stage. Each group of mixed rows still
+shares one.
 
 An entity may lack a ban if Ringward refuses a row that can deny access, if the meaning of a row is unknown, or if it
 inherits the bans of such an entity. Its revocations and its other bans are still written. So are its mixed rows, since
@@ -15,7 +16,7 @@ each may be a revocation or a ban too. Links have two exceptions:
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -25,6 +26,7 @@ from ..rows import Difference, Row, StoredRows
 from .denials import Denials, entity_of, member_of, subject_of
 from .groups import restricting_changes
 from .links import Links
+from .mixed_changes import inseparable, mixed_backlog
 from .order import DeliveryStage, Order, TurnClaim
 
 Repair = Callable[..., Iterable[tuple[Difference, str]]]
@@ -127,18 +129,21 @@ class GuardedWrite:
     def _write_mixed(
         self, found: Collection[Difference], refused: Collection[Difference], repair: Repair
     ) -> set[Difference]:
-        """Write the mixed rows that Ringward accepts in one request, and return them; none if they are too many."""
+        """Write the mixed rows that Ringward accepts, each of their groups in one request, and return them."""
 
         def mixed(without: Collection[Difference]) -> list[Difference]:
             stages = self._stages(found, Unwritten(holds=self._holds(without)))
             return [each for stage, changes in stages if stage.is_mixed for each in changes if each not in without]
 
-        if self.order.is_crowded:
-            return set()
         changes = mixed(refused)
         if unwritable := dict(repair([each for each in changes if each.wanted is not None], is_trial=True)):
             changes = mixed({*refused, *unwritable})
-        return set() if [*repair(changes, keeps="all")] else {*changes}
+        owners = ((owner_of(each, self.links.leased), each) for each in changes)
+        timed = ((owner, self.order.times.span_of(owner, each), each) for owner, each in owners)
+        written = set[Difference]()
+        for part in _accepted(inseparable(timed, self.denials.is_linked), repair):
+            written.update(part)
+        return written
 
     def _stages(self, found: Iterable[Difference], left: Unwritten) -> Iterator[tuple[DeliveryStage, list[Difference]]]:
         """Yield the changes to write in each stage, given the holds at that time. Add the others to ``left``."""
@@ -147,7 +152,7 @@ class GuardedWrite:
             for stage, part in self._parts_of(change):
                 by_stage[stage, self._rank_of(part, stage)].append((part, self._claim_of(part)))
         mixed = {claim for (stage, _), changes in by_stage.items() if stage.is_mixed for _, claim in changes if claim}
-        turns = self.order.turns(mixed)
+        turns = self.order.turns(mixed, lambda: self._split_until)
         left.waiting = turns.waiting
         for (stage, _), changes in sorted(by_stage.items()):
             admitted = []
@@ -200,6 +205,10 @@ class GuardedWrite:
         return TurnClaim(owner, self.order.times.span_of(owner, change), change in self._urgent)
 
     @cached_property
+    def _split_until(self) -> float | None:
+        return mixed_backlog(self.links.database, self.denials).split_until
+
+    @cached_property
     def _urgent(self) -> set[Difference]:
         """The changes of mixed rows that are just bans or revocations, if any could have to wait."""
         links = self.links
@@ -239,6 +248,27 @@ class GuardedWrite:
 def owner_of(row: Difference, leased: Collection[str]) -> str:
     """Return the entity on whose behalf a row is delivered: the row's own entity, or else its deleted subject."""
     return row.entity if row.entity in leased else row.subject
+
+
+def _accepted(groups: Sequence[Sequence[Difference]], repair: Repair) -> Iterator[Sequence[Difference]]:
+    """Write groups of mixed rows in their order, and yield what is written, until Ringward refuses a row.
+
+    A group that is too large for one request gets its new rows first.
+    """
+    pending = [groups]
+    while pending:
+        part = pending.pop()
+        changes = [each for group in part for each in group]
+        if [*repair(changes, keeps="all")]:
+            if len(part) > 1:
+                pending += part[len(part) // 2 :], part[: len(part) // 2]
+                continue
+            removals = [each for each in changes if each.wanted is None and each.subject_type]
+            if [*repair([each for each in changes if each.wanted is not None or not each.subject_type])]:
+                return
+            if [*repair(removals)]:
+                return
+        yield changes
 
 
 def _restricting_part(change: Difference, *, is_ban: bool) -> Difference | None:

@@ -11,7 +11,7 @@ from ..errors import CallFailed
 from . import tables
 from .delivery import BatchResult, Delivery, marks_of_refused
 from .journal import verify_next_entries
-from .order import DeliveryStage, with_mixed
+from .order import DeliveryStage
 from .reconciliation import TooManyDeletions, reconcile
 from .resolution import resolve
 from .tables import Mark
@@ -34,16 +34,16 @@ def deliver_due(delivery: Delivery) -> int:
     while True:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             due = tables.due_entities(transaction, except_types=failures)
-        earlier = waiting
+        earlier = count, waiting
         waiting = {}
-        entities = with_mixed(delivery.database, due) if due else ()
+        entities = delivery.with_mixed(due) if due else ()
         for batch in tables.batches(each for each in entities if parts_of(each)[0] not in failures):
             for result in _deliver_readable(delivery, batch, failures):
                 count += _delivered(result)
                 waiting |= result.waiting
         has_more = _verify_deliveries(delivery)
         # An entity that waits stays due if only a later one of its changes waits, perhaps for a type that has failed.
-        if not has_more and (not due or (waiting == earlier and waiting.keys() >= {*due})):
+        if not has_more and (not due or ((count, waiting) == earlier and waiting.keys() >= {*due})):
             break
     if failures:
         raise next(iter(failures.values()))

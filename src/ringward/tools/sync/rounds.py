@@ -20,7 +20,6 @@ from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
 from ringward.sdk.outbox.denials import members_in
 from ringward.sdk.outbox.leases import Heartbeat
-from ringward.sdk.outbox.order import with_mixed
 from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified, unqualified
 from ringward.sdk.outbox.watches import UNPLACED, parts_of
 from ringward.tools.client.connection import NodeClient
@@ -108,9 +107,7 @@ class SyncTarget:
                 entities.update(
                     unqualified(each, tenant) for each in self._due_under(f":{tenant}/", BATCH_SIZE - len(entities))
                 )
-            has_mixed = tenant in self._mixed_tenants and self._is_loaded()
-            ordered = with_mixed(replace(self.database, tenant=tenant), entities) if has_mixed else entities
-            changed += sum(self._deliver(tenant, sorted(each)) for each in batches(ordered))
+            changed += sum(self._deliver(tenant, sorted(each)) for each in batches(self._with_mixed(tenant, entities)))
             if time.monotonic() > deadline:
                 break
         return changed
@@ -126,6 +123,12 @@ class SyncTarget:
             with self.database.transaction() as transaction:
                 transaction.execute("INSERT INTO ringward_tenants VALUES (?) ON CONFLICT DO NOTHING", [tenant])
             self._recorded.add(tenant)
+
+    def _with_mixed(self, tenant: str, entities: Collection[str]) -> Collection[str]:
+        if tenant not in self._mixed_tenants or not self._is_loaded():
+            return entities
+        _, definitions = self._definitions[tenant]
+        return replace(self.delivery(tenant), definitions=definitions).with_mixed(entities)
 
     def _deliver(self, tenant: str, entities: Sequence[str]) -> int:
         by_type = {kind: [*same] for kind, same in groupby(entities, lambda each: parts_of(each)[0])}

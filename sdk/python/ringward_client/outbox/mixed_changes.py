@@ -1,0 +1,114 @@
+"""Divides the waiting changes of mixed rows into groups, each of which must be written in one transaction.
+
+No order among mixed rows is safe, except that of the application's commits. So the changes of linked entities are
+inseparable if their times overlap. An entity that is not linked belongs to the group whose times it overlaps, or else
+is a group of its own. Written from the oldest to the newest, the groups lead from one committed state to the next.
+
+A group that is larger than a batch is written in stages, as order.py describes. Later groups wait for it.
+"""
+# ruff: noqa: S608 - constants
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Sequence
+from math import inf
+from typing import NamedTuple
+
+from .change_times import ChangeSpan, ChangeTimes
+from .denials import Denials
+from .order import DeliveryStage, of_types
+from .tables import BATCH_SIZE, IS_NEXT, Database, Transaction, marks_of, unqualified
+
+_STAGES = (DeliveryStage.ADD_MIXED, DeliveryStage.REMOVE_MIXED)
+
+
+class MixedBacklog(NamedTuple):
+    """The front of the mixed changes that wait in the outbox.
+
+    Attributes:
+        entities: Those that the next batch should deliver.
+        split_until: If the oldest group is larger than a batch, the time of its newest known change.
+    """
+
+    entities: Sequence[str] = ()
+    split_until: float | None = None
+
+
+class _MixedMark(NamedTuple):
+    changed_at: float
+    entity: str
+    is_next: bool
+
+
+def inseparable[T](changes: Iterable[tuple[str, ChangeSpan, T]], is_linked: Callable[[str], bool]) -> list[list[T]]:
+    """Return the groups of some changes, oldest first. Each change is given with its entity and its span."""
+    changes = [*changes]
+    linked = _merged((span.oldest, span.newest) for entity, span, _ in changes if is_linked(entity))
+    # An entity that has changed before one linked change and after another ties the two together.
+    overlaps = (_overlapped(linked, span) for _, span, _ in changes)
+    linked = _merged([*linked, *((linked[each[0]][0], linked[each[-1]][1]) for each in overlaps if each)])
+    groups = defaultdict(list)
+    for entity, span, change in changes:
+        places = _overlapped(linked, span)
+        groups[places.start, bool(places), "" if places else entity].append(change)
+    return [group for _, group in sorted(groups.items())]
+
+
+def mixed_backlog(database: Database, denials: Denials) -> MixedBacklog:
+    """Read the oldest marks that wait in a mixed stage."""
+    with database.transaction(is_snapshot=True) as transaction:
+        marks = _oldest_marks(transaction, database.declarations, since=-inf, limit=BATCH_SIZE)
+    front = marks[:BATCH_SIZE]
+    if len(front) == BATCH_SIZE and (split_until := _end_of_large_group(database, denials, front)) is not None:
+        due = [each.entity for each in marks if each.is_next and each.changed_at <= split_until]
+        return MixedBacklog(due[:BATCH_SIZE], split_until)
+    return MixedBacklog([each.entity for each in front] if any(each.is_next for each in front) else ())
+
+
+def _end_of_large_group(database: Database, denials: Denials, front: Sequence[_MixedMark]) -> float | None:
+    """Return None if a batch of the oldest marks has all of the oldest group."""
+    end = front[-1].changed_at  # the batch may lack marks of this time
+    if not (kinds := denials.linked & database.declarations.keys()):
+        return None
+    with database.transaction(is_snapshot=True) as transaction:
+        marks = marks_of(transaction, {each.entity for each in front})
+        beyond = _oldest_marks(transaction, kinds, since=end, limit=1)[:1]
+    parts = [
+        *ChangeTimes(marks.values(), database.watches, denials.is_linked, follows_all=False).parts(),
+        *((each.entity, ChangeSpan(each.changed_at, each.changed_at)) for each in beyond),
+    ]
+    groups = inseparable(((entity, span, (entity, span)) for entity, span in parts), denials.is_linked)
+    if groups and any(denials.is_linked(entity) and span.newest >= end for entity, span in groups[0]):
+        return max(span.newest for _, span in groups[0])
+    return None
+
+
+def _oldest_marks(transaction: Transaction, kinds: Collection[str], *, since: float, limit: int) -> list[_MixedMark]:
+    """Return the oldest marks of some types, up to a limit for each mixed stage, in order of time."""
+    of_kinds, patterns = of_types(transaction, kinds)
+    statement = " UNION ALL ".join(
+        f"SELECT * FROM (SELECT changed_at, entity, {IS_NEXT} FROM ringward_outbox WHERE due_at BETWEEN {-stage} AND"
+        f" {-stage} AND changed_at >= ? AND {of_kinds} ORDER BY due_at, changed_at LIMIT {limit}) AS stage_{stage}"
+        for stage in map(int, _STAGES)
+    )
+    rows = transaction.execute(statement, [max(since, 0.0), *patterns] * len(_STAGES))
+    return sorted(_MixedMark(at, unqualified(name, transaction.tenant), is_next) for at, name, is_next in rows)
+
+
+def _merged(periods: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
+    """Return periods in order, with those that overlap or touch joined."""
+    merged: list[tuple[float, float]] = []
+    for start, end in sorted(periods):
+        if merged and start <= merged[-1][1]:
+            merged[-1] = merged[-1][0], max(end, merged[-1][1])
+        else:
+            merged.append((start, end))
+    return merged
+
+
+def _overlapped(periods: Sequence[tuple[float, float]], span: ChangeSpan) -> range:
+    """Return the places of the merged periods that a span overlaps. An empty result starts at the next period."""
+    first = bisect_left(periods, span.oldest, key=lambda each: each[1])
+    return range(first, bisect_right(periods, span.newest, key=lambda each: each[0]))
