@@ -4,7 +4,7 @@ import psycopg
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import mixed_changes, order, reconciliation
+from ringward.sdk.outbox import delivery, mixed_changes, order, reconciliation
 from ringward.sdk.outbox.leases import leased
 from ringward.sdk.rows import StoredRows
 from tests.support.extended import if_extended
@@ -286,6 +286,10 @@ MANY_DOCUMENTS = "INSERT INTO documents SELECT generate_series(4, 40), 3"
 CROWDS = {
     "documents move": [["UPDATE documents SET parent = 1 WHERE id > 3"]],
     "a team grows": [[f"INSERT INTO members VALUES (1, 'u{number}')"] for number in range(20)],
+    "a team grows while documents move": [
+        [f"INSERT INTO members VALUES (1, 'u{key}')", f"UPDATE documents SET parent = 1 WHERE id = {key}"]
+        for key in range(4, 40)
+    ],
     "one transaction changes documents and a team": [
         ["UPDATE documents SET parent = 1 WHERE id > 3", "INSERT INTO members VALUES (2, 'cy')"]
     ],
@@ -310,6 +314,23 @@ def test_small_transactions_stay_whole_beside_more_mixed_changes_than_a_batch_ta
         ["UPDATE documents SET parent = 3 WHERE id = 2", "INSERT INTO members VALUES (1, 'ann')"],
     ]
     assert wrong_allows(app, monkeypatch, seeded(seed), [CROWDS[crowd] + small], is_mixed=True, per_call=[5]) == []
+
+
+@pytest.mark.usefixtures("small_batches")
+def test_a_batch_does_not_read_the_members_who_join_after_it(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change(MANY_DOCUMENTS)
+    app.commit("DELETE FROM documents WHERE id = 3")
+    for statements in CROWDS["a team grows while documents move"]:
+        app.commit(*statements)
+    deliver_only(app, "team:1")
+    deliver_only(app, *(f"document:{key}" for key in range(3, 40)))
+    read, read_wanted = [], delivery.read_wanted
+    monkeypatch.setattr(delivery, "read_wanted", lambda *given: read.extend(given[2]) or read_wanted(*given))
+    with app.target() as target:
+        target.delivery("").deliver_batch(["team:1", *(f"document:{key}" for key in range(4, 8))])
+    members = [each for each in app.stored() if "#member@" in each]
+    assert (len(members), sum(each.entity == "team:1" for each in read)) == (4, 5)
 
 
 @pytest.mark.usefixtures("small_batches")

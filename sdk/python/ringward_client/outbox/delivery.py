@@ -24,7 +24,7 @@ from .journal import JournalEntry
 from .leases import Heartbeat, leased
 from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
 from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
-from .mixed_changes import mixed_backlog
+from .mixed_changes import later_marks, mixed_backlog
 from .order import DeliveryStage, Order
 from .selections import Selection, read_wanted, whole_entities, within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
@@ -134,7 +134,8 @@ class Delivery:
 
     def with_mixed(self, entities: Iterable[str]) -> list[str]:
         """Return the entities whose mixed rows must now be written in one batch, followed by some others."""
-        backlog = mixed_backlog(self.database, Denials(self.stored, self.definitions))
+        with self.database.transaction(is_snapshot=True) as transaction:
+            backlog = mixed_backlog(self.database, transaction, Denials(self.stored, self.definitions))
         return [*dict.fromkeys([*backlog.entities, *entities])]
 
     def deliver_waiting(
@@ -238,7 +239,12 @@ class Delivery:
         database = self.database
         with database.transaction(is_snapshot=True) as transaction:
             marks = tables.marks_of(transaction, entities)
-            order = Order(database, transaction, denials, {} if is_step else marks, is_loaded=self.is_loaded)
+            later = [
+                marks.pop(key) for key in (() if compares_all else later_marks(database, transaction, denials, marks))
+            ]
+            order = Order(
+                database, transaction, denials, {} if is_step else marks, later=later, is_loaded=self.is_loaded
+            )
             unmarked = [Mark(each, None) for each in entities if compares_all]
             selections, rows, unreadable = read_wanted(database, transaction, [*marks.values(), *unmarked])
             hidden = _hidden_rows(transaction, selections, rows)

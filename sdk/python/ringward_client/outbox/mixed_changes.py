@@ -12,14 +12,13 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
-from math import inf
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from .change_times import ChangeSpan, ChangeTimes
 from .denials import Denials
 from .order import DeliveryStage, of_types
-from .tables import BATCH_SIZE, IS_NEXT, Database, Transaction, marks_of, unqualified
+from .tables import BATCH_SIZE, IS_NEXT, Database, Mark, Transaction, marks_of, places, qualified, unqualified
 
 _STAGES = (DeliveryStage.ADD_MIXED, DeliveryStage.REMOVE_MIXED)
 
@@ -51,32 +50,61 @@ def inseparable[T](changes: Iterable[tuple[str, ChangeSpan, T]], is_linked: Call
     linked = _merged([*linked, *((linked[each[0]][0], linked[each[-1]][1]) for each in overlaps if each)])
     groups = defaultdict(list)
     for entity, span, change in changes:
-        places = _overlapped(linked, span)
-        groups[places.start, bool(places), "" if places else entity].append(change)
+        met = _overlapped(linked, span)
+        groups[met.start, bool(met), "" if met else entity].append(change)
     return [group for _, group in sorted(groups.items())]
 
 
-def mixed_backlog(database: Database, denials: Denials) -> MixedBacklog:
+def mixed_backlog(database: Database, transaction: Transaction, denials: Denials) -> MixedBacklog:
     """Read the oldest marks that wait in a mixed stage."""
-    with database.transaction(is_snapshot=True) as transaction:
-        marks = _oldest_marks(transaction, database.declarations, since=-inf, limit=BATCH_SIZE)
+    marks = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)
     front = marks[:BATCH_SIZE]
-    if len(front) == BATCH_SIZE and (split_until := _end_of_large_group(database, denials, front)) is not None:
-        due = [each.entity for each in marks if each.is_next and each.changed_at <= split_until]
-        return MixedBacklog(due[:BATCH_SIZE], split_until)
+    until = _end_of_large_group(database, transaction, denials, front) if len(front) == BATCH_SIZE else None
+    if until is not None:
+        due = [each.entity for each in marks if each.is_next and each.changed_at <= until]
+        return MixedBacklog(due[:BATCH_SIZE], until)
     return MixedBacklog([each.entity for each in front] if any(each.is_next for each in front) else ())
 
 
-def _end_of_large_group(database: Database, denials: Denials, front: Sequence[_MixedMark]) -> float | None:
+def later_marks(database: Database, transaction: Transaction, denials: Denials, marks: Mapping[int, Mark]) -> set[int]:
+    """Return the ids of the marks that a delivery need not read, since their rows must wait for other entities anyway.
+
+    A large group that gains members throughout a backlog would otherwise be read whole with each batch of it.
+    """
+    if sum(-each.due_at in _STAGES for each in marks.values()) <= 2 * BATCH_SIZE:
+        return set()
+    entities = {each.entity for each in marks.values()}
+    others = _oldest_marks(transaction, database.declarations, limit=1, without=entities)
+    if not others or mixed_backlog(database, transaction, denials).split_until is not None:
+        return set()
+    versions = {each.version for each in database.watches if each.subject and each.subject.is_id}
+    subjects = {}
+    whole = set[str]()
+    needed = set[str]()  # A subject is read for all entities of a delivery.
+    for key, mark in marks.items():
+        version, _, subject = mark.scope.partition(":")
+        subjects[key] = subject
+        if mark.changed_at is None or mark.is_deleted or version not in versions or not subject:
+            whole.add(mark.entity)
+        elif -mark.due_at not in _STAGES or mark.changed_at <= others[0].changed_at:
+            needed.add(subject)
+    whole.update(each for each in entities if not denials.is_linked(each))
+    needed.update(subjects[key] for key, mark in marks.items() if mark.entity in whole)
+    return {key for key, mark in marks.items() if mark.entity not in whole and subjects[key] not in needed}
+
+
+def _end_of_large_group(
+    database: Database, transaction: Transaction, denials: Denials, front: Sequence[_MixedMark]
+) -> float | None:
     """Return None if a batch of the oldest marks has all of the oldest group."""
     end = front[-1].changed_at  # the batch may lack marks of this time
     if not (kinds := denials.linked & database.declarations.keys()):
         return None
-    with database.transaction(is_snapshot=True) as transaction:
-        marks = marks_of(transaction, {each.entity for each in front})
-        beyond = _oldest_marks(transaction, kinds, since=end, limit=1)[:1]
+    marks = marks_of(transaction, {each.entity for each in front})
+    times = ChangeTimes(marks.values(), database.watches, denials.is_linked, follows_all=False)
+    beyond = _oldest_marks(transaction, kinds, limit=1, since=end)[:1]
     parts = [
-        *ChangeTimes(marks.values(), database.watches, denials.is_linked, follows_all=False).parts(),
+        *((entity, span) for entity, span in times.parts() if span.oldest <= end),
         *((each.entity, ChangeSpan(each.changed_at, each.changed_at)) for each in beyond),
     ]
     groups = inseparable(((entity, span, (entity, span)) for entity, span in parts), denials.is_linked)
@@ -85,15 +113,19 @@ def _end_of_large_group(database: Database, denials: Denials, front: Sequence[_M
     return None
 
 
-def _oldest_marks(transaction: Transaction, kinds: Collection[str], *, since: float, limit: int) -> list[_MixedMark]:
+def _oldest_marks(
+    transaction: Transaction, kinds: Collection[str], *, limit: int, since: float = 0.0, without: Collection[str] = ()
+) -> list[_MixedMark]:
     """Return the oldest marks of some types, up to a limit for each mixed stage, in order of time."""
     of_kinds, patterns = of_types(transaction, kinds)
+    names = ["", *(qualified(each, transaction.tenant) for each in without)]
     statement = " UNION ALL ".join(
-        f"SELECT * FROM (SELECT changed_at, entity, {IS_NEXT} FROM ringward_outbox WHERE due_at BETWEEN {-stage} AND"
-        f" {-stage} AND changed_at >= ? AND {of_kinds} ORDER BY due_at, changed_at LIMIT {limit}) AS stage_{stage}"
-        for stage in map(int, _STAGES)
+        f"SELECT * FROM (SELECT changed_at, entity, {IS_NEXT} FROM ringward_outbox"
+        f" WHERE due_at BETWEEN -{stage} AND -{stage} AND changed_at >= ? AND {of_kinds}"
+        f" AND entity NOT IN ({places(names)}) ORDER BY due_at, changed_at LIMIT {limit}) AS stage_{stage}"
+        for stage in _STAGES
     )
-    rows = transaction.execute(statement, [max(since, 0.0), *patterns] * len(_STAGES))
+    rows = transaction.execute(statement, [since, *patterns, *names] * len(_STAGES))
     return sorted(_MixedMark(at, unqualified(name, transaction.tenant), is_next) for at, name, is_next in rows)
 
 

@@ -130,6 +130,7 @@ class Order:
     Args:
         transaction: The snapshot in which the delivery reads the application's rows.
         marks: Those of the leased entities, by id.
+        later: Further marks of those entities, which the delivery leaves to a later one.
         is_loaded: Whether Ringward has the rows that are older than the outbox. Until then, it may lack any ban.
 
     Attributes:
@@ -143,17 +144,19 @@ class Order:
         denials: Denials,
         marks: Mapping[int, Mark],
         *,
+        later: Collection[Mark],
         is_loaded: bool,
     ) -> None:
         self._database = database
         self._denials = denials
         self._is_loaded = is_loaded
         self._marks = marks
+        self._later_at = min((each.changed_at or inf for each in later), default=inf)
         follows_all = _follows_all(transaction, marks)
         self.times = ChangeTimes(marks.values(), database.watches, denials.is_linked, follows_all=follows_all)
         self._spans = self.times.by_entity
         self._names = sorted({qualified(each.entity, transaction.tenant) for each in marks.values()})
-        self.is_alone = is_loaded and not self._has_others(transaction)
+        self.is_alone = is_loaded and not later and not self._has_others(transaction)
         self._horizons = {each: [inf] * len(DeliveryStage) for each in (False, True)}
 
     def look_ahead(self, entities: Collection[str]) -> None:
@@ -225,6 +228,10 @@ class Order:
                     if each or _has_marks_of(transaction, kinds[each]):
                         oldest = self._oldest_by_stage(transaction, kinds[each])
                         horizons[each] = [min(oldest[:stage], default=inf) for stage in DeliveryStage]
+        for times in horizons.values():
+            times[DeliveryStage.REMOVE_MIXED :] = [
+                min(each, self._later_at) for each in times[DeliveryStage.REMOVE_MIXED :]
+            ]
         return horizons
 
     def _oldest_by_stage(self, transaction: Transaction, kinds: Collection[str]) -> list[float]:

@@ -206,7 +206,9 @@ class GuardedWrite:
 
     @cached_property
     def _split_until(self) -> float | None:
-        return mixed_backlog(self.links.database, self.denials).split_until
+        database = self.links.database
+        with database.transaction(is_snapshot=True) as transaction:
+            return mixed_backlog(database, transaction, self.denials).split_until
 
     @cached_property
     def _urgent(self) -> set[Difference]:
