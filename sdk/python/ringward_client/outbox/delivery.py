@@ -24,7 +24,7 @@ from .journal import JournalEntry
 from .leases import Heartbeat, leased
 from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
 from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
-from .mixed_changes import later_marks, mixed_backlog
+from .mixed_changes import later_marks, with_mixed
 from .order import DeliveryStage, Order
 from .selections import Selection, read_wanted, whole_entities, within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
@@ -133,10 +133,8 @@ class Delivery:
         return without_twins(rows, self.database.declarations, self.stored)
 
     def with_mixed(self, entities: Iterable[str]) -> list[str]:
-        """Return the entities whose mixed rows must now be written in one batch, followed by some others."""
-        with self.database.transaction(is_snapshot=True) as transaction:
-            backlog = mixed_backlog(self.database, transaction, Denials(self.stored, self.definitions))
-        return [*dict.fromkeys([*backlog.entities, *entities])]
+        """Return the entities to deliver in place of some that are due; see mixed_changes.py."""
+        return with_mixed(self.database, Denials(self.stored, self.definitions), entities)
 
     def deliver_waiting(
         self,

@@ -10,6 +10,7 @@ A group that is larger than a batch is written in stages, as order.py describes.
 
 from __future__ import annotations
 
+import time
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -18,21 +19,10 @@ from typing import NamedTuple
 from .change_times import ChangeSpan, ChangeTimes
 from .denials import Denials
 from .order import DeliveryStage, of_types
-from .tables import BATCH_SIZE, IS_NEXT, Database, Mark, Transaction, marks_of, places, qualified, unqualified
+from .tables import BATCH_SIZE, IS_NEXT, Database, Mark, Transaction, batches, marks_of, places, qualified, unqualified
 
 _STAGES = (DeliveryStage.ADD_MIXED, DeliveryStage.REMOVE_MIXED)
-
-
-class MixedBacklog(NamedTuple):
-    """The front of the mixed changes that wait in the outbox.
-
-    Attributes:
-        entities: Those that the next batch should deliver.
-        split_until: If the oldest group is larger than a batch, the time of its newest known change.
-    """
-
-    entities: Sequence[str] = ()
-    split_until: float | None = None
+_PAUSE_S = 0.02
 
 
 class _MixedMark(NamedTuple):
@@ -55,15 +45,33 @@ def inseparable[T](changes: Iterable[tuple[str, ChangeSpan, T]], is_linked: Call
     return [group for _, group in sorted(groups.items())]
 
 
-def mixed_backlog(database: Database, transaction: Transaction, denials: Denials) -> MixedBacklog:
-    """Read the oldest marks that wait in a mixed stage."""
-    marks = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)
-    front = marks[:BATCH_SIZE]
-    until = _end_of_large_group(database, transaction, denials, front) if len(front) == BATCH_SIZE else None
-    if until is not None:
-        due = [each.entity for each in marks if each.is_next and each.changed_at <= until]
-        return MixedBacklog(due[:BATCH_SIZE], until)
-    return MixedBacklog([each.entity for each in front] if any(each.is_next for each in front) else ())
+def with_mixed(database: Database, denials: Denials, entities: Iterable[str]) -> list[str]:
+    """Return the entities whose mixed rows must now be written in one batch, followed by some others.
+
+    If more than a batch waits, it leaves out the others that only wait behind it. Their leases would keep the next
+    batch from being delivered whole.
+    """
+    with database.transaction(is_snapshot=True) as transaction:
+        marks = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)
+        front = marks[:BATCH_SIZE]
+        is_due = any(each.is_next for each in front)
+        if len(front) == BATCH_SIZE:
+            entities = _with_other_marks(transaction, entities)
+            if _is_under_way(transaction, marks):
+                is_due = False
+            elif (until := _end_of_large_group(database, transaction, denials, front)) is not None:
+                front = [each for each in marks if each.is_next and each.changed_at <= until][:BATCH_SIZE]
+                is_due = True
+    found = [*dict.fromkeys([*(each.entity for each in front if is_due), *entities])]
+    if marks and not found:
+        database.sleep(_PAUSE_S)  # the caller's marks stay due
+    return found
+
+
+def split_until(database: Database, transaction: Transaction, denials: Denials) -> float | None:
+    """Return the time of the newest known change of the oldest group, if that group is larger than a batch."""
+    front = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)[:BATCH_SIZE]
+    return _end_of_large_group(database, transaction, denials, front) if len(front) == BATCH_SIZE else None
 
 
 def later_marks(database: Database, transaction: Transaction, denials: Denials, marks: Mapping[int, Mark]) -> set[int]:
@@ -75,7 +83,7 @@ def later_marks(database: Database, transaction: Transaction, denials: Denials, 
         return set()
     entities = {each.entity for each in marks.values()}
     others = _oldest_marks(transaction, database.declarations, limit=1, without=entities)
-    if not others or mixed_backlog(database, transaction, denials).split_until is not None:
+    if not others or split_until(database, transaction, denials) is not None:
         return set()
     versions = {each.version for each in database.watches if each.subject and each.subject.is_id}
     subjects = {}
@@ -91,6 +99,23 @@ def later_marks(database: Database, transaction: Transaction, denials: Denials, 
     whole.update(each for each in entities if not denials.is_linked(each))
     needed.update(subjects[key] for key, mark in marks.items() if mark.entity in whole)
     return {key for key, mark in marks.items() if mark.entity not in whole and subjects[key] not in needed}
+
+
+def _with_other_marks(transaction: Transaction, entities: Iterable[str]) -> list[str]:
+    """Return those of the entities that have a mark which does not wait in a mixed stage."""
+    names = {qualified(each, transaction.tenant): each for each in entities}
+    is_other = f"(changed_at IS NULL OR -due_at NOT IN ({', '.join(map(str, _STAGES))}))"
+    start = f"SELECT DISTINCT entity FROM ringward_outbox WHERE {is_other} AND entity IN"
+    found = {name for part in batches(names) for (name,) in transaction.execute(f"{start} ({places(part)})", part)}
+    return [entity for name, entity in names.items() if name in found]
+
+
+def _is_under_way(transaction: Transaction, marks: Sequence[_MixedMark]) -> bool:
+    """Return whether other deliveries have leased about a batch of the oldest marks' entities."""
+    start = "SELECT count(*) FROM ringward_leases WHERE ends_at > ? AND entity IN"
+    parts = batches({qualified(each.entity, transaction.tenant) for each in marks})
+    leased = sum(transaction.execute(f"{start} ({places(part)})", [time.time(), *part])[0][0] for part in parts)
+    return bool(2 * leased > len({each.entity for each in marks[:BATCH_SIZE]}))
 
 
 def _end_of_large_group(

@@ -196,7 +196,7 @@ class Order:
 
         Args:
             mixed: The changes of mixed rows.
-            split_until: Returns ``MixedBacklog.split_until``.
+            split_until: Returns what the function of that name in mixed_changes.py does.
         """
         turns = Turns(self._horizons, self._denials)
         may_write = not self.is_alone and any(turns.is_turn_of(each, DeliveryStage.ADD_MIXED) for each in mixed)

@@ -26,7 +26,7 @@ from ..rows import Difference, Row, StoredRows
 from .denials import Denials, entity_of, member_of, subject_of
 from .groups import restricting_changes
 from .links import Links
-from .mixed_changes import inseparable, mixed_backlog
+from .mixed_changes import inseparable, split_until
 from .order import DeliveryStage, Order, TurnClaim
 
 Repair = Callable[..., Iterable[tuple[Difference, str]]]
@@ -208,7 +208,7 @@ class GuardedWrite:
     def _split_until(self) -> float | None:
         database = self.links.database
         with database.transaction(is_snapshot=True) as transaction:
-            return mixed_backlog(database, transaction, self.denials).split_until
+            return split_until(database, transaction, self.denials)
 
     @cached_property
     def _urgent(self) -> set[Difference]:
