@@ -72,7 +72,8 @@ def _deliver(delivery: Delivery, entities: Collection[str]) -> None:
     if busy := sum(len(each.busy) for each in results):
         log.warning("%d changes are left to the worker: another delivery has them", busy)
     has_time = True
-    while waiting := {*entities}.intersection(entity for each in results for entity in each.waiting):
+    skipped = set[str]()
+    while waiting := skipped | {*entities}.intersection(entity for each in results for entity in each.waiting):
         if not has_time:
             log.warning("%d changes are left to the worker: they must follow earlier ones", len(waiting))
             return
@@ -80,9 +81,9 @@ def _deliver(delivery: Delivery, entities: Collection[str]) -> None:
             due = due_entities(transaction, except_types=())
         resolve(database, due)
         others = [each for each in due if each.partition(":")[0] in database.declarations]
-        results = [
-            *delivery.deliver_waiting(delivery.with_mixed([*others, *waiting]), wait_s=deadline - time.monotonic())
-        ]
+        batch = delivery.with_mixed([*others, *waiting])
+        skipped = waiting.difference(batch)
+        results = [*delivery.deliver_waiting(batch, wait_s=deadline - time.monotonic())]
         has_time = time.monotonic() < deadline and len(due) <= BATCH_SIZE // 2
 
 

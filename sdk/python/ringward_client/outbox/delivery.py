@@ -152,15 +152,16 @@ class Delivery:
         """
         deliver = partial(self.deliver_batch, compares_all=compares_all, is_dry=is_dry, only=only)
         earlier: dict[str, DeliveryStage] = {}
+        waiting: dict[str, DeliveryStage] = {}
         while True:
-            waiting: dict[str, DeliveryStage] = {}
             for result in (each for batch in batches(entities) for each in self._retry_busy(deliver, batch, wait_s)):
                 waiting |= result.waiting
                 yield result._replace(waiting={})
             if not waiting or waiting == earlier:
                 break
             earlier = waiting
-            entities = self.with_mixed(waiting)
+            entities = self.with_mixed(earlier)
+            waiting = {each: earlier[each] for each in earlier.keys() - entities}
         if waiting:
             yield BatchResult((), waiting=waiting)
 

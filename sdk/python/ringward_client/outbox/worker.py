@@ -43,7 +43,8 @@ def deliver_due(delivery: Delivery) -> int:
                 waiting |= result.waiting
         has_more = _verify_deliveries(delivery)
         # An entity that waits stays due if only a later one of its changes waits, perhaps for a type that has failed.
-        if not has_more and (not due or ((count, waiting) == earlier and waiting.keys() >= {*due})):
+        is_stalled = (count, waiting) == earlier and waiting.keys() >= {*due}.intersection(entities)
+        if not has_more and (not due or is_stalled):
             break
     if failures:
         raise next(iter(failures.values()))
