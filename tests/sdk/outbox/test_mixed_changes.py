@@ -3,17 +3,21 @@
 import pytest
 import sqlalchemy as sa
 
-from ringward_client.outbox import mixed_changes, tables
+from ringward_client.outbox import mixed_changes, order, tables
 from ringward_client.outbox.change_times import ChangeSpan
-from ringward_client.sqlalchemy import Outbox
 from tests.sdk.drive import SCHEMA, stored
-from tests.sdk.drive.tables import Base, engine_for
+from tests.sdk.drive.tables import Base
+from tests.sdk.outboxes import engine, stack, start
+from tests.support.extended import if_extended
+from tests.support.seeds import seeded
+
+__all__ = ("engine", "stack", "start")
 
 
 @pytest.fixture
 def ringward_schema():
-    """A document's folder, and the folder's owner, can both give and take access."""
-    return SCHEMA.replace("permission edit = owner", "permission edit = owner not parent.owner")
+    """A document's folder, the folder's owner, and a team's members can both give and take access."""
+    return SCHEMA.replace("permission edit = owner", "permission edit = owner not (parent.owner or viewer)")
 
 
 @pytest.mark.parametrize(
@@ -32,31 +36,84 @@ def test_linked_changes_whose_times_overlap_are_inseparable(spans, groups):
     assert ["".join(each) for each in mixed_changes.inseparable(changes, str.isupper)] == groups.split()
 
 
-@pytest.mark.slow
-def test_the_worker_delivers_more_of_them_than_a_batch_takes(application_uri, ringward_client, monkeypatch):
-    engine = engine_for(application_uri)
-    outbox = Outbox(ringward_client, engine, Base)
-    Base.metadata.create_all(engine)
+KEYS = range(1, 21)
+
+
+@pytest.fixture
+def commit(engine):
+    """Commits statements, and leaves them to the worker."""
 
     def commit(*statements):
         with engine.begin() as connection:
             for each in statements:
                 connection.execute(sa.text(each))
 
-    keys = range(1, 21)
-    try:
-        commit(*(f"INSERT INTO folders VALUES ({key}, 'ann')" for key in keys))
-        commit(*(f"INSERT INTO documents (id, title, folder_id) VALUES ({key}, '', 1)" for key in keys))
+    return commit
+
+
+@pytest.fixture
+def outbox(start, commit, monkeypatch):
+    """Twenty documents are in the first of twenty folders, and a batch takes four entities."""
+    outbox = start(Base)
+    commit(*(f"INSERT INTO folders VALUES ({key}, 'ann')" for key in KEYS))
+    commit(*(f"INSERT INTO documents (id, title, folder_id) VALUES ({key}, '', 1)" for key in KEYS))
+    outbox.deliver()
+    for module in (mixed_changes, tables):
+        monkeypatch.setattr(module, "BATCH_SIZE", 4)
+    return outbox
+
+
+@pytest.mark.slow
+def test_the_worker_delivers_more_of_them_than_a_batch_takes(outbox, commit, ringward_client):
+    commit("UPDATE folders SET owner = 'bob'", "UPDATE documents SET folder_id = 2")
+    for key in KEYS:
+        commit(f"UPDATE documents SET folder_id = {key} WHERE id = {key}")
+    outbox.deliver()
+    owners = {f"folder:{key}#owner@user:bob" for key in KEYS}
+    assert stored(ringward_client) == owners | {f"document:{key}#parent@folder:{key}" for key in KEYS}
+    assert outbox.status().undelivered == 0
+
+
+@pytest.mark.slow
+def test_also_if_the_oldest_wait_for_a_change_behind_all_others(outbox, commit):
+    deliver = outbox._delivery.deliver_batch
+    commit("UPDATE folders SET owner = 'bob' WHERE id = 1")
+    commit("UPDATE documents SET folder_id = 2 WHERE id <= 4")
+    commit("UPDATE documents SET folder_id = 2 WHERE id > 4")
+    deliver([f"document:{key}" for key in KEYS])
+    deliver(["folder:1"])
+    commit("UPDATE folders SET owner = 'bob' WHERE id = 2")
+    commit("UPDATE documents SET folder_id = 3 WHERE id <= 4")
+    deliver([f"document:{key}" for key in KEYS[:4]])
+    assert outbox.status().undelivered > len(KEYS)
+    outbox.deliver()
+    assert outbox.status().undelivered == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
+def test_whatever_was_delivered_in_part_the_worker_delivers_the_rest(outbox, commit, monkeypatch, seed):
+    random = seeded(seed)
+    monkeypatch.setattr(order, "_PAUSES_S", ())
+    commit("INSERT INTO teams VALUES (1), (2)", *(f"INSERT INTO users VALUES ('u{key}')" for key in KEYS))
+    entities = [f"{kind}:{key}" for kind in ("document", "folder") for key in KEYS] + ["team:1", "team:2"] * 5
+
+    def change():
+        first, team = random.choice(KEYS), random.randint(1, 2)
+        some = f"BETWEEN {first} AND {first + random.choice([0, 0, 2, 9])}"
+        joining = f"SELECT {team}, 'u' || id, 'member' FROM folders WHERE id {some} ON CONFLICT DO NOTHING"
+        return random.choice(
+            [
+                f"UPDATE documents SET folder_id = {random.choice([*KEYS, 'NULL'])} WHERE id {some}",
+                f"UPDATE folders SET owner = 'u{random.choice(KEYS)}' WHERE id {some}",
+                f"INSERT INTO memberships (team_id, user_id, role) {joining}",
+                f"DELETE FROM memberships WHERE user_id IN (SELECT 'u' || id FROM folders WHERE id {some})",
+            ]
+        )
+
+    for _ in range(15 if seed else 2):
+        for _ in range(random.randint(1, 12)):
+            commit(*(change() for _ in range(random.randint(1, 2))))
+            outbox._delivery.deliver_batch({*random.sample(entities, random.choice([1, 4, 20]))})
         outbox.deliver()
-        for module in (mixed_changes, tables):
-            monkeypatch.setattr(module, "BATCH_SIZE", 4)
-        commit("UPDATE folders SET owner = 'bob'", "UPDATE documents SET folder_id = 2")
-        for key in keys:
-            commit(f"UPDATE documents SET folder_id = {key} WHERE id = {key}")
-        outbox.deliver()
-        assert outbox.status().undelivered == 0
-    finally:
-        outbox.close()
-        engine.dispose()
-    owners = {f"folder:{key}#owner@user:bob" for key in keys}
-    assert stored(ringward_client) == owners | {f"document:{key}#parent@folder:{key}" for key in keys}
+        assert (outbox.status().undelivered, outbox.reconcile().differences) == (0, 0)

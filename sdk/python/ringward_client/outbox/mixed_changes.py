@@ -28,6 +28,7 @@ _PAUSE_S = 0.02
 class _MixedMark(NamedTuple):
     changed_at: float
     entity: str
+    stage: int
     is_next: bool
 
 
@@ -48,30 +49,26 @@ def inseparable[T](changes: Iterable[tuple[str, ChangeSpan, T]], is_linked: Call
 def with_mixed(database: Database, denials: Denials, entities: Iterable[str]) -> list[str]:
     """Return the entities whose mixed rows must now be written in one batch, followed by some others.
 
-    If more than a batch waits, it leaves out the others that only wait behind it. Their leases would keep the next
-    batch from being delivered whole.
+    While the oldest of several batches is due or under way, it leaves out the others that only wait behind it. Their
+    leases would keep the next batch from being delivered whole.
     """
     with database.transaction(is_snapshot=True) as transaction:
         marks = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)
-        front = marks[:BATCH_SIZE]
-        is_due = any(each.is_next for each in front)
-        if len(front) == BATCH_SIZE:
+        is_crowded = len(marks) >= BATCH_SIZE
+        is_under_way = is_crowded and _is_under_way(transaction, marks)
+        front = [] if is_under_way else _due_front(database, transaction, denials, marks)
+        if is_under_way or (is_crowded and front):
             entities = _with_other_marks(transaction, entities)
-            if _is_under_way(transaction, marks):
-                is_due = False
-            elif (until := _end_of_large_group(database, transaction, denials, front)) is not None:
-                front = [each for each in marks if each.is_next and each.changed_at <= until][:BATCH_SIZE]
-                is_due = True
-    found = [*dict.fromkeys([*(each.entity for each in front if is_due), *entities])]
-    if marks and not found:
+    found = [*dict.fromkeys([*(each.entity for each in front), *entities])]
+    if is_under_way and not found:
         database.sleep(_PAUSE_S)  # the caller's marks stay due
     return found
 
 
 def split_until(database: Database, transaction: Transaction, denials: Denials) -> float | None:
     """Return the time of the newest known change of the oldest group, if that group is larger than a batch."""
-    front = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)[:BATCH_SIZE]
-    return _end_of_large_group(database, transaction, denials, front) if len(front) == BATCH_SIZE else None
+    marks = _oldest_marks(transaction, database.declarations, limit=BATCH_SIZE)
+    return _end_of_large_group(database, transaction, denials, marks[:BATCH_SIZE])
 
 
 def later_marks(database: Database, transaction: Transaction, denials: Denials, marks: Mapping[int, Mark]) -> set[int]:
@@ -101,6 +98,20 @@ def later_marks(database: Database, transaction: Transaction, denials: Denials, 
     return {key for key, mark in marks.items() if mark.entity not in whole and subjects[key] not in needed}
 
 
+def _due_front(
+    database: Database, transaction: Transaction, denials: Denials, marks: Sequence[_MixedMark]
+) -> Sequence[_MixedMark]:
+    """Return those of the oldest marks that make up the next batch; none if they all wait for other marks."""
+    front = marks[:BATCH_SIZE]
+    if not any(each.is_next for each in marks):
+        return ()
+    if (until := _end_of_large_group(database, transaction, denials, front)) is not None:
+        # New rows first: an old mark of the other stage may be due while its entity waits for a later new row.
+        due = (each for each in marks if each.is_next and each.changed_at <= until)
+        return sorted(due, key=lambda each: each.stage)[:BATCH_SIZE]
+    return front if any(each.is_next for each in front) else ()
+
+
 def _with_other_marks(transaction: Transaction, entities: Iterable[str]) -> list[str]:
     """Return those of the entities that have a mark which does not wait in a mixed stage."""
     names = {qualified(each, transaction.tenant): each for each in entities}
@@ -122,9 +133,9 @@ def _end_of_large_group(
     database: Database, transaction: Transaction, denials: Denials, front: Sequence[_MixedMark]
 ) -> float | None:
     """Return None if a batch of the oldest marks has all of the oldest group."""
-    end = front[-1].changed_at  # the batch may lack marks of this time
-    if not (kinds := denials.linked & database.declarations.keys()):
+    if len(front) < BATCH_SIZE or not (kinds := denials.linked & database.declarations.keys()):
         return None
+    end = front[-1].changed_at  # the batch may lack marks of this time
     marks = marks_of(transaction, {each.entity for each in front})
     times = ChangeTimes(marks.values(), database.watches, denials.is_linked, follows_all=False)
     beyond = _oldest_marks(transaction, kinds, limit=1, since=end)[:1]
@@ -145,13 +156,13 @@ def _oldest_marks(
     of_kinds, patterns = of_types(transaction, kinds)
     names = ["", *(qualified(each, transaction.tenant) for each in without)]
     statement = " UNION ALL ".join(
-        f"SELECT * FROM (SELECT changed_at, entity, {IS_NEXT} FROM ringward_outbox"
+        f"SELECT * FROM (SELECT changed_at, entity, {stage} AS stage, {IS_NEXT} FROM ringward_outbox"
         f" WHERE due_at BETWEEN -{stage} AND -{stage} AND changed_at >= ? AND {of_kinds}"
         f" AND entity NOT IN ({places(names)}) ORDER BY due_at, changed_at LIMIT {limit}) AS stage_{stage}"
         for stage in _STAGES
     )
     rows = transaction.execute(statement, [since, *patterns, *names] * len(_STAGES))
-    return sorted(_MixedMark(at, unqualified(name, transaction.tenant), is_next) for at, name, is_next in rows)
+    return sorted(_MixedMark(at, unqualified(name, transaction.tenant), *more) for at, name, *more in rows)
 
 
 def _merged(periods: Iterable[tuple[float, float]]) -> list[tuple[float, float]]:
