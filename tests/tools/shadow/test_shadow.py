@@ -36,8 +36,7 @@ def test_callers_get_the_primarys_answers_and_differences_are_saved(
         assert asked("lookup", "document#view@user:bob").output == "document:plan\n"
         assert asked("lookup", "user:ann", "document:plan").output == "print\nview\n"
         summary = running.stop(code=1)
-    # Each of the three commands also asks whether the type of its subject exists.
-    assert (summary["passed_on"], summary["agree"], summary["different"]) == (7, 2, 2)
+    assert (summary["passed_on"], summary["agree"], summary["different"]) == (4, 2, 2)
     first = running.differences[0]
     assert first["question"] == "document:plan#view@user:bob"
     assert (first["primary"], first["second"]) == ("allowed", "denied")
