@@ -130,14 +130,13 @@ def test_later_pages_ask_for_the_moment_of_the_first(run, fake):
     moment = {"time": datetime(2026, 12, 1, 9, tzinfo=UTC), "schema_version": "v1"}
     fake.responses = [
         PastResponse(moment=moment, lookup_entity={"entity_ids": ["a"], "continuous_token": "next"}),
-        PastResponse(moment=moment, subjects={}),
         PastResponse(moment=moment, lookup_entity={"entity_ids": ["b"]}),
     ]
     before = datetime.now(UTC)
     result = run("lookup", "document#view@user:ann", "--as-of", "3d", "--address", fake.address)
     assert result.stdout == "document:a\ndocument:b\n"
     assert result.stderr == "as of 2026-12-01T09:00:00Z, with schema version v1\n"
-    first, _, second = fake.requests
+    first, second = fake.requests
     assert before <= first.time.ToDatetime(UTC) + timedelta(days=3) <= datetime.now(UTC)
     assert (second.time.ToDatetime(UTC), second.lookup_entity.continuous_token) == (moment["time"], "next")
 

@@ -25,7 +25,7 @@ from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.history import Author, HistoryFilter, ItemKind
 from ringward.model.periods import Period, Relationship
 from ringward.model.renames.lineage import Lineage
-from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef, grant_id
 from ringward.model.undo import HistoryGaps, Undo
 from ringward.schema.compiler import compile_schema
 from ringward.storage.atomic import Precondition
@@ -420,6 +420,16 @@ async def cancelled_erasure(db):
 @operation
 async def deletion_of_a_small_tenant(db):
     await db.store.tenants.delete(SMALL_TENANT)
+
+
+@growing("a deleted row or an old entry may be all that is left of a grant")
+async def grants_of_a_subject(db):
+    subject = EntityRef("user", "holder")
+    grant = EntityRef("grant", grant_id(RelationTuple("document", "1", "viewer", *subject, "")))
+    rows = [RelationTuple("document", "1", "viewer", *grant, "holds"), RelationTuple(*grant, "holder", *subject, "")]
+    await write_to(db.store, TENANT, [Changeset(rows)])
+    found = await db.store.history.grants_of(TENANT, subject, types={"grant"}, relations={""})
+    assert [*found.own] == [grant]
 
 
 @growing("it searches every text of the tenant for the subject's id")
