@@ -305,5 +305,6 @@ def test_the_list_is_sound_and_complete(runner, store, is_wide, examples, monkey
         runner.run(verify(store, *timed, seen))
 
     holds()
-    # Which of the rarer kinds a short run meets is a matter of chance.
-    assert {*+seen} >= (KINDS if examples >= 1000 else {"grant", "ban"})
+    # A short run may miss the rarest kinds.
+    rarest = {"several periods", "failed check", "cycle", "excepted user", "partial user"}
+    assert KINDS - {*+seen} <= (rarest if examples < 1000 else set())
