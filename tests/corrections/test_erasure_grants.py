@@ -2,17 +2,21 @@
 
 from functools import partial
 
+import grpc
 import pytest
 
+from ringward.api.settings import DecisionLogSettings
 from ringward.corrections import erasure
 from ringward.model.tuples import RelationTuple, grant_id
+from ringward.node.node import open_node
+from ringward.node.settings import NodeSettings
 from ringward.proto.base.v1 import base_pb2 as base
 from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
 from ringward.storage.history.scans import Sql
 from ringward.tools.client.change_request import delete_request
 from ringward.tools.client.data_text import DataPattern
 from tests.corrections.undo_calls import write_until
-from tests.support.client import check_request, context
+from tests.support.client import Client, check_request, context
 from tests.support.insight_calls import ask_past
 from tests.support.insight_nodes import refusal
 
@@ -187,3 +191,20 @@ async def test_a_grant_that_is_written_during_the_erasure_is_reported(client, tr
     monkeypatch.setattr(erasure, "bans_of_subject", find_then_write)
     assert "written again" in (await erase(client)).remaining[0]
     assert ((await erase(client)).remaining, await traces(*written)) == ([], set())
+
+
+async def test_a_grant_is_erased_from_the_decisions_about_others(tmp_path):
+    log = DecisionLogSettings(path=tmp_path / "log", sample_allowed=1, is_durable=True)
+    settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1, decisions=log)
+    async with open_node(settings) as node, grpc.aio.insecure_channel(node.grpc_address) as channel:
+        client = Client(channel)
+        await client.write_schema(SCHEMA)
+        await client.write("crew:k#member@user:ann")
+        grant = await write_grant(client, "shed:1#opener@crew:k#member")
+        other = await write_grant(client, "shed:1#opener@user:bob")
+        assert (await opens(client, "ann"), await opens(client, "bob")) == (True, True)
+        before = log.path.read_text()
+        assert (await erase(client, "crew:k")).remaining == []
+    after = log.path.read_text()
+    assert (grant in before, before.count("$stored")) == (True, 2)
+    assert (grant in after, other in after, after.count("$stored")) == (False, True, 1)

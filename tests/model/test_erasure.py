@@ -42,6 +42,10 @@ def test_mentions_are_whole_ids_with_their_case(id_, text, redacted):
         ({"subject": "user:42#friend"}, None),
         ({"entity": "user:42"}, None),
         ({"evidence": ["doc:42#owner@user:42"]}, {"evidence": ["doc:42#owner@user:?"]}),
+        (
+            {"evidence": [f"doc:42#parent@folder:{'a' * 32}", f"folder:{'a' * 32}#owner@user:42"]},
+            {"evidence": [f"doc:42#parent@folder:{'a' * 32}", f"folder:{'a' * 32}#owner@user:?"]},
+        ),
         ({"caller": {"key_id": "42"}}, {"caller": {"key_id": "?"}}),
         ({"context": {"data": {"floor": "42"}}}, {}),
     ],

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from hashlib import blake2b
@@ -13,9 +14,10 @@ from itertools import product
 from typing import Any, NamedTuple
 
 from ringward.model.attributes import EntityAttribute
+from ringward.model.errors import InvalidRequest
 from ringward.model.history import Author
 from ringward.model.identifiers import has_id_characters
-from ringward.model.tuples import EntityRef, RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple, grant_id
 
 REDACTED = "(erased)"
 
@@ -382,7 +384,7 @@ class SubjectMentions:
         marker = _REDACTED_IN_RECORD
         match name:
             case "evidence":
-                return [self.redact_fact(fact, marker) for fact in value]
+                return [self.redact_fact(fact, marker) for fact in _without_grants(value, self.subject, marker)]
             case "error":
                 return self.redact_source(value, marker)
             case "request_id" | "trace_id":
@@ -418,6 +420,27 @@ def _prose_pattern(subject: EntityRef, prefix: str) -> re.Pattern[str]:
     typed_start = rf"(?:#\w+@|[,&{_UNSPACED_SCRIPTS}]){type_}:"
     end = rf"[#$]|(?:[{_APOSTROPHES}]s)?[{_APOSTROPHES}.,:]*(?![^{delimiters}&])"
     return re.compile(f"({start}|{typed_start}){id_}(?={end})")
+
+
+def _without_grants(facts: Sequence[str], subject: EntityRef, marker: str) -> Sequence[str]:
+    """Return the facts of a decision without the ids and the stored values of a subject's grants.
+
+    The facts themselves show which grants those are, since another node may already have erased them from the store.
+    """
+    rows = [*_relationships_in(facts)]
+    holders = {row.entity: row.subject for row in rows if row.subject_entity == subject}
+    for link in rows:
+        grant = link.subject_entity
+        if grant in holders and grant.id == grant_id(RelationTuple(*link.entity, link.relation, *holders[grant])):
+            others = (each for each in facts if not each.startswith(f"{grant}$"))
+            facts = [each.replace(str(grant), f"{grant.type}:{marker}") for each in others]
+    return facts
+
+
+def _relationships_in(facts: Sequence[str]) -> Iterator[RelationTuple]:
+    for fact in facts:
+        with suppress(InvalidRequest):  # an attribute
+            yield RelationTuple.parse(fact.partition(" ")[0])
 
 
 def _contents_of(context: dict[str, Any]) -> tuple[list[Any], list[str]]:
