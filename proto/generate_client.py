@@ -56,6 +56,7 @@ _METHODS: list[tuple[Any, str, str]] = [
     (checks_pb2, "Checks", "Decide"),
     (feed_pb2, "Feed", "Watch"),
     (changes_pb2, "Changes", "Apply"),
+    (changes_pb2, "Changes", "ApplyParts"),
     (changes_pb2, "Changes", "Add"),
     (changes_pb2, "Changes", "Delete"),
     (preview_pb2, "Preview", "PreviewApply"),

@@ -128,6 +128,7 @@ EXAMPLES: Mapping[str, Any] = {
         "deletes": [{"tuple_filter": {"entity": {"type": "document", "ids": ["plan"]}, "relation": "owner"}}],
         "relationships": [{"tuple": _tuple("document:plan#owner@user:max")}],
     },
+    "ringward.v1.Changes.ApplyParts": {"relationships": [{"tuple": _tuple("document:plan#owner@user:max")}]},
     "ringward.v1.Changes.Add": {
         "relationships": [{"tuple": _tuple("document:draft#owner@user:max"), "ends_at": "2099-01-01T00:00:00Z"}],
     },

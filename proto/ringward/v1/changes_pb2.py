@@ -28,7 +28,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from ringward.proto.validate import validate_pb2 as validate_dot_validate__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19ringward/v1/changes.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17validate/validate.proto\"\xf6\x02\n\x0c\x41pplyRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12&\n\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x12\x30\n\rpreconditions\x18\x03 \x03(\x0b\x32\x19.ringward.v1.Precondition\x12(\n\x07\x64\x65letes\x18\x04 \x03(\x0b\x32\x17.ringward.v1.DataFilter\x12\x35\n\rrelationships\x18\x05 \x03(\x0b\x32\x1e.ringward.v1.RelationshipWrite\x12&\n\nattributes\x18\x06 \x03(\x0b\x32\x12.base.v1.Attribute\x12\x38\n\tnot_after\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tnot_after\"\xde\x01\n\nAddRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12&\n\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x12\x35\n\rrelationships\x18\x03 \x03(\x0b\x32\x1e.ringward.v1.RelationshipWrite\x12&\n\nattributes\x18\x04 \x03(\x0b\x32\x12.base.v1.Attribute\"\xa6\x01\n\x1aImportRelationshipsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12&\n\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x12\x15\n\rrelationships\x18\x03 \x03(\t\"\x84\x01\n\rDeleteRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12(\n\x07\x66ilters\x18\x02 \x03(\x0b\x32\x17.ringward.v1.DataFilter\"Q\n\rApplyResponse\x12\x1e\n\nsnap_token\x18\x01 \x01(\tR\nsnap_token\x12\x14\n\x07\x64\x65leted\x18\x02 \x01(\rH\x00\x88\x01\x01\x42\n\n\x08_deleted\"\x99\x01\n\x0cPrecondition\x12\x39\n\nmust_exist\x18\x01 \x01(\x0b\x32\x17.ringward.v1.DataFilterH\x00R\nmust_exist\x12\x41\n\x0emust_not_exist\x18\x02 \x01(\x0b\x32\x17.ringward.v1.DataFilterH\x00R\x0emust_not_existB\x0b\n\x04kind\x12\x03\xf8\x42\x01\"\xbe\x01\n\nDataFilter\x12:\n\x0ctuple_filter\x18\x01 \x01(\x0b\x32\x14.base.v1.TupleFilterH\x00R\x0ctuple_filter\x12\x46\n\x10\x61ttribute_filter\x18\x02 \x01(\x0b\x32\x18.base.v1.AttributeFilterH\x00R\x10\x61ttribute_filter\x12\x1f\n\x05tuple\x18\x03 \x01(\x0b\x32\x0e.base.v1.TupleH\x00\x42\x0b\n\x04kind\x12\x03\xf8\x42\x01\"\xac\x01\n\x11RelationshipWrite\x12\'\n\x05tuple\x18\x01 \x01(\x0b\x32\x0e.base.v1.TupleB\x08\xfa\x42\x05\x8a\x01\x02\x10\x01\x12\x38\n\tstarts_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstarts_at\x12\x34\n\x07\x65nds_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x07\x65nds_at2\xfa\x03\n\x07\x43hanges\x12p\n\x05\x41pply\x12\x19.ringward.v1.ApplyRequest\x1a\x1a.ringward.v1.ApplyResponse\"0\x82\xd3\xe4\x93\x02*\"%/v1/tenants/{tenant_id}/changes/apply:\x01*\x12j\n\x03\x41\x64\x64\x12\x17.ringward.v1.AddRequest\x1a\x1a.ringward.v1.ApplyResponse\".\x82\xd3\xe4\x93\x02(\"#/v1/tenants/{tenant_id}/changes/add:\x01*\x12\x9b\x01\n\x13ImportRelationships\x12\'.ringward.v1.ImportRelationshipsRequest\x1a\x1a.ringward.v1.ApplyResponse\"?\x82\xd3\xe4\x93\x02\x39\"4/v1/tenants/{tenant_id}/changes/import-relationships:\x01*\x12s\n\x06\x44\x65lete\x12\x1a.ringward.v1.DeleteRequest\x1a\x1a.ringward.v1.ApplyResponse\"1\x82\xd3\xe4\x93\x02+\"&/v1/tenants/{tenant_id}/changes/delete:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19ringward/v1/changes.proto\x12\x0bringward.v1\x1a\x12\x62\x61se/v1/base.proto\x1a\x1cgoogle/api/annotations.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17validate/validate.proto\"\xf6\x02\n\x0c\x41pplyRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12&\n\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x12\x30\n\rpreconditions\x18\x03 \x03(\x0b\x32\x19.ringward.v1.Precondition\x12(\n\x07\x64\x65letes\x18\x04 \x03(\x0b\x32\x17.ringward.v1.DataFilter\x12\x35\n\rrelationships\x18\x05 \x03(\x0b\x32\x1e.ringward.v1.RelationshipWrite\x12&\n\nattributes\x18\x06 \x03(\x0b\x32\x12.base.v1.Attribute\x12\x38\n\tnot_after\x18\x07 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tnot_after\"\xb6\x02\n\nChangePart\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12(\n\x07\x64\x65letes\x18\x02 \x03(\x0b\x32\x17.ringward.v1.DataFilter\x12\x35\n\rrelationships\x18\x03 \x03(\x0b\x32\x1e.ringward.v1.RelationshipWrite\x12&\n\nattributes\x18\x04 \x03(\x0b\x32\x12.base.v1.Attribute\x12\x38\n\tnot_after\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tnot_after\x12\x1a\n\x08has_more\x18\x06 \x01(\x08R\x08has_more\"\xde\x01\n\nAddRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12&\n\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x12\x35\n\rrelationships\x18\x03 \x03(\x0b\x32\x1e.ringward.v1.RelationshipWrite\x12&\n\nattributes\x18\x04 \x03(\x0b\x32\x12.base.v1.Attribute\"\xa6\x01\n\x1aImportRelationshipsRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12&\n\x0eschema_version\x18\x02 \x01(\tR\x0eschema_version\x12\x15\n\rrelationships\x18\x03 \x03(\t\"\x84\x01\n\rDeleteRequest\x12I\n\ttenant_id\x18\x01 \x01(\tB+\xfa\x42(r&(\x80\x01\x32!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$R\ttenant_id\x12(\n\x07\x66ilters\x18\x02 \x03(\x0b\x32\x17.ringward.v1.DataFilter\"Q\n\rApplyResponse\x12\x1e\n\nsnap_token\x18\x01 \x01(\tR\nsnap_token\x12\x14\n\x07\x64\x65leted\x18\x02 \x01(\rH\x00\x88\x01\x01\x42\n\n\x08_deleted\"\x99\x01\n\x0cPrecondition\x12\x39\n\nmust_exist\x18\x01 \x01(\x0b\x32\x17.ringward.v1.DataFilterH\x00R\nmust_exist\x12\x41\n\x0emust_not_exist\x18\x02 \x01(\x0b\x32\x17.ringward.v1.DataFilterH\x00R\x0emust_not_existB\x0b\n\x04kind\x12\x03\xf8\x42\x01\"\xbe\x01\n\nDataFilter\x12:\n\x0ctuple_filter\x18\x01 \x01(\x0b\x32\x14.base.v1.TupleFilterH\x00R\x0ctuple_filter\x12\x46\n\x10\x61ttribute_filter\x18\x02 \x01(\x0b\x32\x18.base.v1.AttributeFilterH\x00R\x10\x61ttribute_filter\x12\x1f\n\x05tuple\x18\x03 \x01(\x0b\x32\x0e.base.v1.TupleH\x00\x42\x0b\n\x04kind\x12\x03\xf8\x42\x01\"\xac\x01\n\x11RelationshipWrite\x12\'\n\x05tuple\x18\x01 \x01(\x0b\x32\x0e.base.v1.TupleB\x08\xfa\x42\x05\x8a\x01\x02\x10\x01\x12\x38\n\tstarts_at\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstarts_at\x12\x34\n\x07\x65nds_at\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\x07\x65nds_at2\xf7\x04\n\x07\x43hanges\x12p\n\x05\x41pply\x12\x19.ringward.v1.ApplyRequest\x1a\x1a.ringward.v1.ApplyResponse\"0\x82\xd3\xe4\x93\x02*\"%/v1/tenants/{tenant_id}/changes/apply:\x01*\x12{\n\nApplyParts\x12\x17.ringward.v1.ChangePart\x1a\x1a.ringward.v1.ApplyResponse\"6\x82\xd3\xe4\x93\x02\x30\"+/v1/tenants/{tenant_id}/changes/apply-parts:\x01*(\x01\x12j\n\x03\x41\x64\x64\x12\x17.ringward.v1.AddRequest\x1a\x1a.ringward.v1.ApplyResponse\".\x82\xd3\xe4\x93\x02(\"#/v1/tenants/{tenant_id}/changes/add:\x01*\x12\x9b\x01\n\x13ImportRelationships\x12\'.ringward.v1.ImportRelationshipsRequest\x1a\x1a.ringward.v1.ApplyResponse\"?\x82\xd3\xe4\x93\x02\x39\"4/v1/tenants/{tenant_id}/changes/import-relationships:\x01*\x12s\n\x06\x44\x65lete\x12\x1a.ringward.v1.DeleteRequest\x1a\x1a.ringward.v1.ApplyResponse\"1\x82\xd3\xe4\x93\x02+\"&/v1/tenants/{tenant_id}/changes/delete:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,6 +37,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_APPLYREQUEST'].fields_by_name['tenant_id']._loaded_options = None
   _globals['_APPLYREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
+  _globals['_CHANGEPART'].fields_by_name['tenant_id']._loaded_options = None
+  _globals['_CHANGEPART'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
   _globals['_ADDREQUEST'].fields_by_name['tenant_id']._loaded_options = None
   _globals['_ADDREQUEST'].fields_by_name['tenant_id']._serialized_options = b'\372B(r&(\200\0012!^([a-zA-Z0-9_\\-@\\.:+]{1,128}|\\*)$'
   _globals['_IMPORTRELATIONSHIPSREQUEST'].fields_by_name['tenant_id']._loaded_options = None
@@ -51,6 +53,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RELATIONSHIPWRITE'].fields_by_name['tuple']._serialized_options = b'\372B\005\212\001\002\020\001'
   _globals['_CHANGES'].methods_by_name['Apply']._loaded_options = None
   _globals['_CHANGES'].methods_by_name['Apply']._serialized_options = b'\202\323\344\223\002*\"%/v1/tenants/{tenant_id}/changes/apply:\001*'
+  _globals['_CHANGES'].methods_by_name['ApplyParts']._loaded_options = None
+  _globals['_CHANGES'].methods_by_name['ApplyParts']._serialized_options = b'\202\323\344\223\0020\"+/v1/tenants/{tenant_id}/changes/apply-parts:\001*'
   _globals['_CHANGES'].methods_by_name['Add']._loaded_options = None
   _globals['_CHANGES'].methods_by_name['Add']._serialized_options = b'\202\323\344\223\002(\"#/v1/tenants/{tenant_id}/changes/add:\001*'
   _globals['_CHANGES'].methods_by_name['ImportRelationships']._loaded_options = None
@@ -59,20 +63,22 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CHANGES'].methods_by_name['Delete']._serialized_options = b'\202\323\344\223\002+\"&/v1/tenants/{tenant_id}/changes/delete:\001*'
   _globals['_APPLYREQUEST']._serialized_start=151
   _globals['_APPLYREQUEST']._serialized_end=525
-  _globals['_ADDREQUEST']._serialized_start=528
-  _globals['_ADDREQUEST']._serialized_end=750
-  _globals['_IMPORTRELATIONSHIPSREQUEST']._serialized_start=753
-  _globals['_IMPORTRELATIONSHIPSREQUEST']._serialized_end=919
-  _globals['_DELETEREQUEST']._serialized_start=922
-  _globals['_DELETEREQUEST']._serialized_end=1054
-  _globals['_APPLYRESPONSE']._serialized_start=1056
-  _globals['_APPLYRESPONSE']._serialized_end=1137
-  _globals['_PRECONDITION']._serialized_start=1140
-  _globals['_PRECONDITION']._serialized_end=1293
-  _globals['_DATAFILTER']._serialized_start=1296
-  _globals['_DATAFILTER']._serialized_end=1486
-  _globals['_RELATIONSHIPWRITE']._serialized_start=1489
-  _globals['_RELATIONSHIPWRITE']._serialized_end=1661
-  _globals['_CHANGES']._serialized_start=1664
-  _globals['_CHANGES']._serialized_end=2170
+  _globals['_CHANGEPART']._serialized_start=528
+  _globals['_CHANGEPART']._serialized_end=838
+  _globals['_ADDREQUEST']._serialized_start=841
+  _globals['_ADDREQUEST']._serialized_end=1063
+  _globals['_IMPORTRELATIONSHIPSREQUEST']._serialized_start=1066
+  _globals['_IMPORTRELATIONSHIPSREQUEST']._serialized_end=1232
+  _globals['_DELETEREQUEST']._serialized_start=1235
+  _globals['_DELETEREQUEST']._serialized_end=1367
+  _globals['_APPLYRESPONSE']._serialized_start=1369
+  _globals['_APPLYRESPONSE']._serialized_end=1450
+  _globals['_PRECONDITION']._serialized_start=1453
+  _globals['_PRECONDITION']._serialized_end=1606
+  _globals['_DATAFILTER']._serialized_start=1609
+  _globals['_DATAFILTER']._serialized_end=1799
+  _globals['_RELATIONSHIPWRITE']._serialized_start=1802
+  _globals['_RELATIONSHIPWRITE']._serialized_end=1974
+  _globals['_CHANGES']._serialized_start=1977
+  _globals['_CHANGES']._serialized_end=2608
 # @@protoc_insertion_point(module_scope)

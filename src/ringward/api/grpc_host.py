@@ -26,10 +26,12 @@ from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
 from ringward.api.limits.time_limits import TimeLimits
 from ringward.api.observation.observation import EdgeTransport, Observation
+from ringward.api.parts import merged_parts
 from ringward.api.reflection import Reflection
 from ringward.api.services import StreamEndpoint, UnaryEndpoint
 from ringward.api.tls import ListenerTls
 from ringward.auth.roles import is_public
+from ringward.model.current_call import current_call
 from ringward.transport.addresses import local_address, wanted_address
 from ringward.transport.calls import (
     SMALL_MESSAGE_BYTES,
@@ -133,6 +135,9 @@ class GrpcHost:
                 handle = _streaming(endpoint, self._context.admission)
                 method = Method(name, self._observed(name, handle), MethodKind.SERVER_STREAMING)
                 yield replace(method, abandoned=self._abandoned_calls(name))
+            elif endpoint.rpc.descriptor.client_streaming:
+                handle = _in_parts(endpoint, self._context.admission)
+                yield Method(name, self._observed(name, handle), MethodKind.BIDI_FROM_FIRST)
             else:
                 yield self._unary_method(endpoint)
         health = HealthService(self._context.health.is_serving, self._context.names)
@@ -257,6 +262,23 @@ async def _reserve(raw: bytes, reservation: Reservation) -> None:
     """
     reservation.receive(len(raw))
     await reservation.wait_to_parse()
+
+
+def _in_parts(endpoint: UnaryEndpoint, admission: AdmissionControl) -> Handle:
+    """Return the handler of an RPC whose request is a stream of parts."""
+
+    async def handle(call: ServerCall) -> None:
+        first = call.take_message() or b""
+        async with _admitted(endpoint.rpc.name, admission, call, first):
+            warn_of_headers(call.metadata())
+            with Reservation(admission.memory) as reservation:
+                limit = admission.memory.max_streamed
+                request = await merged_parts(endpoint.rpc, first, call.next, reservation, max_bytes=limit)
+                response = await endpoint.answer(request)
+        await call.open(current_call().response_headers)
+        await call.send(response.SerializeToString())
+
+    return handle
 
 
 def _streaming(endpoint: StreamEndpoint, admission: AdmissionControl) -> Handle:

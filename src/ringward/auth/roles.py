@@ -71,6 +71,7 @@ REQUIREMENTS: Mapping[str, Requirement] = {
     "/base.v1.Tenancy/Create": Requirement(Role.ADMIN, "id"),
     "/base.v1.Tenancy/Delete": Requirement(Role.ADMIN, "id"),
     "/ringward.v1.Changes/Apply": _WRITE_DATA,
+    "/ringward.v1.Changes/ApplyParts": _WRITE_DATA,
     "/ringward.v1.Changes/Add": _WRITE_DATA,
     "/ringward.v1.Changes/ImportRelationships": _WRITE_DATA,
     "/ringward.v1.Changes/Delete": _WRITE_DATA,

@@ -81,6 +81,7 @@ _WRITE_RPCS = frozenset(
         "ringward.v1.Cascade/Apply",
         "ringward.v1.Changes/Add",
         "ringward.v1.Changes/Apply",
+        "ringward.v1.Changes/ApplyParts",
         "ringward.v1.Changes/Delete",
         "ringward.v1.Changes/ImportRelationships",
         "ringward.v1.Erasure/Erase",

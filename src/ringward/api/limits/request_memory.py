@@ -17,6 +17,7 @@ from ringward.model.errors import LimitExceeded
 SMALL_REQUEST_BYTES = 4 * 1024
 
 _EXPANSION = 12  # a parsed and indexed context, relative to its protobuf or JSON
+_MIN_STREAMED_BYTES = 4 * 2**20  # what one message may have
 _MAX_WAIT_S = 30.0
 _RETRY_S = 1.0
 
@@ -25,11 +26,13 @@ class RequestBudget:
     """The memory that one node allows for large requests.
 
     Attributes:
+        max_streamed: The most bytes that the messages of one streamed request may have together.
         refused: How many requests found no room.
     """
 
     def __init__(self, max_bytes: int) -> None:
         self.max_received = max_bytes * 2 // 3
+        self.max_streamed = max(max_bytes // _EXPANSION, _MIN_STREAMED_BYTES)
         self.refused = 0
         self._max_parsed = max_bytes - self.max_received
         self._received = 0

@@ -68,6 +68,7 @@ from ringward.proto.ringward.v1.changes_pb2 import (
     AddRequest,
     ApplyRequest,
     ApplyResponse,
+    ChangePart,
     DeleteRequest,
     ImportRelationshipsRequest,
 )
@@ -89,7 +90,7 @@ class DataService:
         max_data_per_write: The limit on the tuples and attributes of one write together.
     """
 
-    def __init__(self, storage: Storage, invoker: Invoker, max_data_per_write: int) -> None:
+    def __init__(self, storage: Storage, invoker: Invoker, max_data_per_write: float) -> None:
         self._storage = storage
         self._invoker = invoker
         self._max_data_per_write = max_data_per_write
@@ -192,6 +193,13 @@ class DataService:
         """
         return await self._atomic(request, partial(self._apply, not_after=_not_after_of(request)))
 
+    async def apply_parts(self, request: ChangePart) -> ApplyResponse:
+        """Apply the merged parts of a change as ``apply`` does, however many rows they have."""
+        if request.has_more:
+            raise InvalidRequest("the last part of the change is missing; nothing was written", ErrorCode.VALIDATION)
+        whole = ApplyRequest(**{field.name: value for field, value in request.ListFields()})
+        return await DataService(self._storage, self._invoker, inf).apply(whole)
+
     async def dry_run(self, request: ApplyRequest | DeleteRequest) -> DryRun:
         """Return the change that ``apply`` or ``delete_matching`` would make now, or raise as they would."""
         if isinstance(request, ApplyRequest):
@@ -224,7 +232,7 @@ class DataService:
 
     async def _atomic[T](self, request: ApplyRequest, finish: _Finish[T]) -> T:
         preconditions = [precondition_from_proto(message) for message in request.preconditions]
-        deletes = [filter_from_proto(message) for message in request.deletes]
+        deletes = await _converted(request.deletes, filter_from_proto)
         writes, relationships = await self._timed_changeset(request)
         writes = replace(writes, periods=periods_of(relationships))
         change = AtomicChange(preconditions, deletes, [writes])
@@ -236,8 +244,7 @@ class DataService:
 
         async def commit(schemas: WriteSchemas) -> T:
             with _naming_renames(schemas, change):
-                for where in filters:
-                    admit_filter(schemas.names, where)
+                await _converted(filters, partial(admit_filter, schemas.names))
             whole = await self._with_grants(schemas, change, ending=ending)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
             limit.reschedule(None)
@@ -407,6 +414,7 @@ class ChangesService:
 
     def __init__(self, data: DataService) -> None:
         self.apply = data.apply
+        self.apply_parts = data.apply_parts
         self.add = data.add
         self.import_relationships = data.import_relationships
         self.delete = data.delete_matching
