@@ -15,6 +15,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from itertools import count
 from pathlib import Path
 from statistics import median
 from time import perf_counter
@@ -62,6 +63,38 @@ _BACKLOGS = {
     "a new owner for each document": "UPDATE documents SET owner = 'x' || id % 991",
     "all shares for one document": "INSERT INTO shares SELECT 1, 'y' || id, 'VIEWER' FROM documents",
 }
+# With --mixed, documents inherit the bans of folders, so that each link can both deny and allow.
+_MIXED_SCHEMA = """
+entity user {}
+entity folder {
+  relation parent @folder
+  relation viewer @user
+  relation banned @user
+  permission view = (viewer or parent.view) not denied
+  permission denied = banned or parent.denied
+}
+entity document {
+  relation parent @folder
+  relation owner @user
+  relation viewer @user
+  relation banned @user
+  attribute public boolean
+  permission view = (owner or viewer or public or parent.view) not (banned or parent.denied)
+}
+"""
+_MIXED_TABLES = """
+CREATE TABLE folders (id int PRIMARY KEY, parent int);
+INSERT INTO folders SELECT n, NULLIF(n / 10, 0) FROM generate_series(1, 100) AS n;
+ALTER TABLE documents ADD folder int DEFAULT 1;
+"""
+_MIXED_FILE = """
+  - {table: sync_cost.documents, rows: "document:{id}#parent@folder:{folder}"}
+  - {table: sync_cost.folders, rows: "folder:{id}#parent@folder:{parent}"}
+"""
+_MOVES = {
+    "a move of each document": "UPDATE documents SET folder = id % 99 + 2",
+    "the same, and of a folder": "UPDATE documents SET folder = 1; UPDATE folders SET parent = 2 WHERE id = 1",
+}
 _LEASES = "SELECT FROM ringward_sync.ringward_leases WHERE entity ~ '^document:(.*/)?1$'"
 _PATIENCE_S = 600
 
@@ -77,13 +110,16 @@ class _SyncBench:
         """Measure, and print each figure."""
         rows = self._options.rows
         tenant = f'tenant: "{self._prefix}{{org}}"' if self._options.tenants > 1 else ""
-        self._file.write_text(_FILE.replace("TENANT", tenant))
+        self._file.write_text(_FILE.replace("TENANT", tenant) + _MIXED_FILE * self._options.mixed)
         for number in range(self._options.tenants):
             async with self._client(number) as client:
-                await client.write_schema(_SCHEMA)
+                await client.write_schema(_MIXED_SCHEMA if self._options.mixed else _SCHEMA)
         await self.finish("install", "--tables", str(self._file))
         began = perf_counter()
         await self.finish("run", "--once", *self._node)
+        if self._options.mixed:
+            await self._measure_moves()
+            return
         print(f"initial load: {3 * rows / (perf_counter() - began):.0f} rows a second")
         async with self._worker() as worker:
             await self._until_compared()
@@ -103,6 +139,20 @@ class _SyncBench:
                 other.send_signal(signal.SIGCONT)
                 receipt = await self._commit("DELETE FROM shares WHERE document = 1 AND person = 'v1'")
                 print(f"a revocation after kill -9 of one of two workers: {await self._wait_s(receipt):.1f} s")
+
+    async def _measure_moves(self) -> None:
+        """Time backlogs of mixed rows, and the bans that are committed one after another meanwhile."""
+        numbers = count()
+        async with self._worker():
+            await self._until_compared()
+            for name, statement in _MOVES.items():
+                receipt = await self._commit(statement)
+                began = perf_counter()
+                waits_s = [await self._visible_s(next(numbers))]
+                while await self._connection.fetchval("SELECT ringward_sync.wait($1, 0.2)", receipt) == "pending":
+                    waits_s.append(await self._visible_s(next(numbers)))
+                print(f"{name}: {self._options.rows / (perf_counter() - began):.0f} changes a second")
+                print(f"  a ban meanwhile: median {median(waits_s):.2f} s, slowest {max(waits_s):.1f} s")
 
     async def finish(self, *words: str) -> None:
         """Run a command of ``ringward sync`` to its end."""
@@ -168,7 +218,9 @@ async def measure(options: argparse.Namespace, folder: Path) -> None:
     try:
         if await connection.fetchval("SELECT to_regnamespace('ringward_sync')"):
             raise SystemExit("sync is installed in this database; use another one")
-        await connection.execute(_TABLES.format(rows=options.rows, tenants=options.tenants))
+        await connection.execute(
+            _TABLES.format(rows=options.rows, tenants=options.tenants) + _MIXED_TABLES * options.mixed
+        )
         bench = _SyncBench(connection, options, folder / "sync.yaml")
         try:
             await bench.run()
@@ -185,7 +237,9 @@ def main() -> None:
     parser.add_argument("database")
     parser.add_argument("address")
     parser.add_argument("--rows", type=int, default=30_000, help="documents, at least 1 000; each has one share")
-    parser.add_argument("--tenants", type=int, default=1)
+    shape = parser.add_mutually_exclusive_group()
+    shape.add_argument("--tenants", type=int, default=1)
+    shape.add_argument("--mixed", action="store_true", help="measure only moves between folders that can have bans")
     with tempfile.TemporaryDirectory() as folder:
         asyncio.run(measure(parser.parse_args(), Path(folder)))
 

@@ -135,9 +135,10 @@ class Channels:
     def stub(self, call: Call, loop: asyncio.AbstractEventLoop | None, kind: str = "unary_unary") -> Any:
         """Return the callable for a method; a blocking one if there is no loop."""
         channel, stubs = self._channel_and_stubs(loop)
-        if (stub := stubs.get((call.method, call.response))) is None:
+        kind = "stream_unary" if call.further else kind
+        if (stub := stubs.get((call.method, call.response, kind))) is None:
             stub = getattr(channel, kind)(call.method, _serialized, call.response.FromString)
-            stubs[call.method, call.response] = stub
+            stubs[call.method, call.response, kind] = stub
         return stub
 
     def stream(
@@ -297,7 +298,8 @@ class _ConnectionBase:
         """Send a call with the rest of its timeout, of which the token function has used ``spent_s``."""
         left_s = self._timeout_of(call) - spent_s
         timeout_s = None if left_s == math.inf else left_s
-        return send(call.request, timeout=timeout_s, metadata=self._metadata_of(call, token))
+        request = iter((call.request, *call.further)) if call.further else call.request
+        return send(request, timeout=timeout_s, metadata=self._metadata_of(call, token))
 
     def _open(self, call: Call, loop: asyncio.AbstractEventLoop | None, token: str) -> Any:
         """Open the stream of a call, without a timeout."""

@@ -31,8 +31,13 @@ Row = tuple[str, str, str, str, str, str, str]
 The value of an attribute is JSON. That of a relationship is the text of its ``RowPeriod``.
 """
 
+CHANGES_PER_CALL = 1000
+"""The default of ``database.max_data_per_write``; halved if a node takes fewer."""
+
+_APPLY = "/ringward.v1.Changes/Apply"
 _PAGE_SIZE = 10_000
-_CHANGES_PER_CALL = 1000  # the default of database.max_data_per_write; halved if a node takes fewer
+_MAX_PART_BYTES = 4_000_000  # a node takes messages of 4 MiB
+_SLOWEST_ROWS_PER_S = 1000  # in a large transaction
 
 # The limits of ``Comparison.mass_deletion``.
 _MAX_DELETED_PERCENT = 40  # below half: repairing from the larger of two even shards deletes slightly less than half
@@ -310,9 +315,10 @@ class StoredRows:
         found: Sequence[Difference],
         *,
         reason: str,
-        not_after: Callable[[], float],
+        not_after: Callable[[float], float],
         on_write: Callable[[str], object] = lambda _: None,
         keeps: Literal["rows", "entities", "all"] = "rows",
+        is_unlimited: bool = False,
         is_trial: bool = False,
     ) -> Iterator[tuple[Difference, str]]:
         """Write the wanted rows, and yield those that the node refuses, each with the reason.
@@ -320,38 +326,61 @@ class StoredRows:
         The rows of an entity change in one transaction, unless there are too many or one is refused.
 
         Args:
-            not_after: Called before each request. Returns the Unix time after which the node must not apply it.
+            not_after: Called before each request, with the seconds that it needs beyond the usual timeout. Returns the
+                Unix time after which the node must not apply it.
             on_write: Called with the snap token of each applied request.
             keeps: What changes in one transaction or not at all. If it cannot, all its rows are yielded.
+            is_unlimited: Whether that may be more rows than one request takes. Raises TooLarge at the node's limit.
             is_trial: Write nothing, and only find the rows that the node would refuse.
         """
-        pending = [*_parts(found, _CHANGES_PER_CALL, keeps)][::-1]
+        pending = [*_parts(found, CHANGES_PER_CALL, keeps)][::-1]
         while pending:
             part = pending.pop()
-            if len(part) > _CHANGES_PER_CALL:
+            if len(part) > CHANGES_PER_CALL and not is_unlimited:
                 yield from ((each, "too many changes for one transaction") for each in part)
                 continue
             try:
                 if is_trial:
                     self._try(part)
                 else:
-                    on_write(self._send(part, reason, not_after))
+                    call = self._in_parts(part) if is_unlimited else self._apply(part)
+                    on_write(self._send(part, call._replace(reason=reason), not_after))
             except (CallFailed, TypeError, ValueError) as error:
-                if not _is_refusal(error):
-                    raise
                 # One bad row fails the whole request. Bisect to find it, so that the others are still written.
                 halves = [*_parts(part, max(len(part) // 2, 1), keeps)]
+                if not _is_refusal(error) or (is_unlimited and isinstance(error, TooLarge) and len(halves) == 1):
+                    raise
                 if len(halves) > 1:
                     pending += halves[::-1]
                 else:
-                    yield from [(each, str(error)) for each in part]
+                    yield from dict.fromkeys(part, str(error)).items()
 
-    def _apply(self, part: Sequence[Difference], **more: object) -> Any:
+    def _fields(self, part: Sequence[Difference]) -> encoding.Fields:
         relationships, attributes = encoding.fact_fields(
             _fact(each, each.wanted, self._writes_wildcards) for each in part if each.wanted is not None
         )
-        fields = {"relationships": relationships, "attributes": attributes, **more}
-        return self._call("/ringward.v1.Changes/Apply", "ringward.v1.Apply", **fields)
+        deletes = _filters([each for each in part if each.wanted is None])
+        return {"deletes": deletes, "relationships": relationships, "attributes": attributes}
+
+    def _apply(self, part: Sequence[Difference], **more: object) -> Any:
+        return self._call(_APPLY, "ringward.v1.Apply", **self._fields(part), **more)
+
+    def _in_parts(self, changes: Sequence[Difference]) -> Any:
+        """Return a call that writes any number of rows, or raise ValueError if one is too large for a message."""
+        messages = []
+        pending = [*_parts(changes, CHANGES_PER_CALL, "rows")]
+        while pending:
+            part = pending.pop()
+            each = message("ringward.v1.ChangePart")(tenant_id=self._scope.tenant, has_more=True, **self._fields(part))
+            if each.ByteSize() <= _MAX_PART_BYTES:
+                messages.append(each)
+            elif len(part) > 1:
+                pending += _parts(part, len(part) // 2, "rows")
+            else:
+                raise ValueError(f"{part[0].entity}${part[0].name} has over {_MAX_PART_BYTES} bytes")
+        messages[-1].has_more = False
+        first, *further = messages
+        return self._apply(())._replace(method=_APPLY + "Parts", request=first, further=further)
 
     def _try(self, part: Sequence[Difference]) -> None:
         """Send a write with a precondition that cannot hold, which the node tests only after it has validated it."""
@@ -362,13 +391,14 @@ class StoredRows:
             if error.code is not grpc.StatusCode.FAILED_PRECONDITION:
                 raise
 
-    def _send(self, part: Sequence[Difference], reason: str, not_after: Callable[[], float]) -> str:
-        deletes = _filters([each for each in part if each.wanted is None])
-        call = self._apply(part, deletes=deletes)._replace(reason=reason)
-        call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after() * 1e9), 10**9)
+    def _send(self, part: Sequence[Difference], call: Any, not_after: Callable[[float], float]) -> str:
+        extra_s = max(len(part) - CHANGES_PER_CALL, 0) / _SLOWEST_ROWS_PER_S
+        call = call._replace(timeout_s=self.timeout_s + extra_s)
+        call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after(extra_s) * 1e9), 10**9)
         try:
             response = self._run(retried(call, write_policy))
         except CallFailed as error:
+            deletes = call.request.deletes
             if len(part) > 1 or not deletes or error.code is not grpc.StatusCode.NOT_FOUND:
                 raise
             # Apply refuses a name that the newest schema lacks. Delete also accepts those of older schemas.

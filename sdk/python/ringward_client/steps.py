@@ -7,7 +7,7 @@ An operation yields steps and does no I/O. A connection performs each step and s
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from time import monotonic
@@ -35,6 +35,7 @@ class Call(NamedTuple):
         is_background: Whether the node may delay the call in favour of checks.
         is_joined: Whether the node sends a stream that ends with a summary. The result is its messages, merged.
         allow: Overrides the connection's value of the header ``ringward-allow``.
+        further: The messages that follow ``request``, if the method takes a stream.
     """
 
     method: str
@@ -46,6 +47,7 @@ class Call(NamedTuple):
     is_background: bool = False
     is_joined: bool = False
     allow: str = ""
+    further: Sequence[Any] = ()
 
 
 class Pause(NamedTuple):

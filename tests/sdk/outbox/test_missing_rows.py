@@ -67,7 +67,7 @@ def eve_may_view(ringward_client, monkeypatch):
         answers.append(bool(ringward_client.check("user:eve", "view", "document:1")))
         return token
 
-    monkeypatch.setattr(rows, "_CHANGES_PER_CALL", 1)
+    monkeypatch.setattr(rows, "CHANGES_PER_CALL", 1)
     monkeypatch.setattr(StoredRows, "_send", checking)
     return answers
 
@@ -163,8 +163,8 @@ def test_a_subject_without_a_foreign_key_needs_no_row(after, ringward_client, en
 
 
 def test_the_repeat_of_a_failed_repair_deletes_the_grants_too(after, ringward_client, engine, monkeypatch):
-    def lose(_self, _part, _reason, not_after):
-        not_after()
+    def lose(_self, _part, _call, not_after):
+        not_after(0)
         raise Unavailable("lost", grpc.StatusCode.UNAVAILABLE)
 
     outbox = after(NO_DOCUMENT)

@@ -1,10 +1,9 @@
-"""Mixed rows change in groups that lead from one commit to the next."""
+"""Any backlog of mixed rows arrives."""
 
 import pytest
 import sqlalchemy as sa
 
-from ringward_client.outbox import mixed_changes, order, tables
-from ringward_client.outbox.change_times import ChangeSpan
+from ringward_client.outbox import catch_up, tables
 from tests.sdk.drive import SCHEMA, stored
 from tests.sdk.drive.tables import Base
 from tests.sdk.outboxes import engine, stack, start
@@ -18,22 +17,6 @@ __all__ = ("engine", "stack", "start")
 def ringward_schema():
     """A document's folder, the folder's owner, and a team's members can both give and take access."""
     return SCHEMA.replace("permission edit = owner", "permission edit = owner not (parent.owner or viewer)")
-
-
-@pytest.mark.parametrize(
-    ("spans", "groups"),
-    [
-        ("a11 b11", "a b"),
-        ("a11 b11 L11", "abL"),
-        ("M33 a44 b22 L11 c00", "c L b M a"),
-        ("L11 M33 a13 b22 N55", "LMab N"),
-        ("L12 M23 a34 b45 N66", "LMa b N"),
-    ],
-)
-def test_linked_changes_whose_times_overlap_are_inseparable(spans, groups):
-    """Each word is an entity, in capitals if it is linked, with its oldest and its newest time."""
-    changes = [(name, ChangeSpan(int(oldest), int(newest)), name) for name, oldest, newest in spans.split()]
-    assert ["".join(each) for each in mixed_changes.inseparable(changes, str.isupper)] == groups.split()
 
 
 KEYS = range(1, 21)
@@ -58,7 +41,7 @@ def outbox(start, commit, monkeypatch):
     commit(*(f"INSERT INTO folders VALUES ({key}, 'ann')" for key in KEYS))
     commit(*(f"INSERT INTO documents (id, title, folder_id) VALUES ({key}, '', 1)" for key in KEYS))
     outbox.deliver()
-    for module in (mixed_changes, tables):
+    for module in (catch_up, tables):
         monkeypatch.setattr(module, "BATCH_SIZE", 4)
     return outbox
 
@@ -92,9 +75,8 @@ def test_also_if_the_oldest_wait_for_a_change_behind_all_others(outbox, commit):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
-def test_whatever_was_delivered_in_part_the_worker_delivers_the_rest(outbox, commit, monkeypatch, seed):
+def test_whatever_was_delivered_in_part_the_worker_delivers_the_rest(outbox, commit, seed):
     random = seeded(seed)
-    monkeypatch.setattr(order, "_PAUSES_S", ())
     commit("INSERT INTO teams VALUES (1), (2)", *(f"INSERT INTO users VALUES ('u{key}')" for key in KEYS))
     entities = [f"{kind}:{key}" for kind in ("document", "folder") for key in KEYS] + ["team:1", "team:2"] * 5
 

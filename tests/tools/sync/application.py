@@ -145,8 +145,10 @@ class Application:
     def deliver(self):
         """Deliver the marks that are due, without a comparison."""
         with self.target() as target:
-            while names := target.due_marks(wait_s=0):
+            target.find_waiting()
+            while (names := target.due_marks(wait_s=0)) or not target.next_catch_up_s():
                 target.deliver(names)
+                target.catch_up()
 
     def make_due(self):
         self.sql("UPDATE ringward_sync.ringward_outbox SET due_at = 1 WHERE due_at > 0")

@@ -69,7 +69,7 @@ def test_a_ban_that_the_schema_has_lost_withholds_grants(app):
 
 
 def test_a_refused_ban_withholds_grants_that_need_several_requests(app, monkeypatch):
-    monkeypatch.setattr(rows, "_CHANGES_PER_CALL", 3)
+    monkeypatch.setattr(rows, "CHANGES_PER_CALL", 3)
     assert app.change(*(share(f"u{number}") for number in range(7)), share("z z", "BANNED")) == "refused"
     assert app.stored() == {ANN}
     app.change("""DELETE FROM "Share" WHERE role = 'BANNED'""")

@@ -3,7 +3,7 @@
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import order, reconciliation, tables
+from ringward.sdk.outbox import reconciliation, tables
 from ringward.sdk.rows import StoredRows
 from ringward.tools.sync import rounds
 from tests.support.seeds import seeded
@@ -90,14 +90,15 @@ def test_no_order_of_deliveries_and_requests_lifts_a_ban(app, monkeypatch, chang
         found.extend(leaks(app))
         return token
 
-    monkeypatch.setattr(rows, "_CHANGES_PER_CALL", 2)
-    monkeypatch.setattr(order, "_PAUSES_S", ())
+    monkeypatch.setattr(rows, "CHANGES_PER_CALL", 2)
     monkeypatch.setattr(StoredRows, "_send", checking)
     receipt = app.commit(change)
     with app.target() as target:
         while app.wait(receipt) == "pending":
-            names = sorted(target.due_marks(wait_s=1))
+            names = sorted(target.due_marks(wait_s=0))
             target.deliver(random.sample(names, min(batch_size, len(names))))
+            if not names or random.random() < 0.3:
+                target.catch_up()
     assert (found, app.wait(receipt)) == ([], "visible")
     app.command("reconcile")
 
@@ -195,6 +196,7 @@ def test_all_that_is_new_below_a_folder_that_may_lack_a_ban_is_withheld(app, siz
     with app.target() as target:
         while names := sorted(target.due_marks(wait_s=0)):
             target.deliver(names[:size])
+    app.deliver()
     assert (app.wait(receipt), app.allows("ann", 7), app.allows("ann", 8)) == ("refused", False, False)
     assert {*reasons(app)} == {"folder:top", "folder:inner", "document:7", "document:8"}
     assert reasons(app)["document:7"].startswith("it inherits the bans of folder:top")

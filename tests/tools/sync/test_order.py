@@ -1,10 +1,13 @@
 """However a backlog is split into deliveries and requests, no check is allowed that the tables never allowed."""
 
+import grpc
 import psycopg
 import pytest
 
 from ringward.sdk import rows
-from ringward.sdk.outbox import delivery, mixed_changes, order, reconciliation
+from ringward.sdk.errors import CallFailed, TooLarge
+from ringward.sdk.outbox import catch_up, findings, order, reconciliation, withholding
+from ringward.sdk.outbox.delivery import Delivery
 from ringward.sdk.outbox.leases import leased
 from ringward.sdk.rows import StoredRows
 from tests.support.extended import if_extended
@@ -126,21 +129,38 @@ def after_each_request(monkeypatch, look):
     monkeypatch.setattr(StoredRows, "_send", looking)
 
 
+def set_request_size(monkeypatch, size):
+    for module in (rows, order, withholding, catch_up):
+        monkeypatch.setattr(module, "CHANGES_PER_CALL", size)
+
+
+def deliver_some(target, random, size):
+    """Deliver some due marks, or catch up. Return whether there was anything to do."""
+    names = sorted(target.due_marks(wait_s=0))
+    target.find_waiting()
+    is_behind = target.next_catch_up_s() < 1
+    if is_behind and (not names or random.choice([False, False, True])):
+        target.catch_up()
+    else:
+        target.deliver(random.sample(names, min(size, len(names))))
+    return names or is_behind
+
+
 def wrong_allows(app, monkeypatch, random, backlogs, *, is_mixed, per_call=(1, 1000)):
     """Commit each backlog's transactions, and deliver them in random pieces. Return what was allowed wrongly."""
     possible, wrong = set(), []
-    monkeypatch.setattr(order, "_PAUSES_S", ())
     after_each_request(monkeypatch, lambda: wrong.extend(allowed_by_ringward(app) - possible))
     with app.target() as target:
         for backlog in backlogs:
-            monkeypatch.setattr(rows, "_CHANGES_PER_CALL", random.choice(per_call))
+            set_request_size(monkeypatch, random.choice(per_call))
+            monkeypatch.setattr(order, "_LATE_S", random.choice([-1, 999]))
             possible = allowed_by_tables(app, is_mixed=is_mixed)
             for statements in backlog:
                 app.commit(*statements)
                 possible |= allowed_by_tables(app, is_mixed=is_mixed)
             size = random.choice([1, 1, 2, 100])
-            while names := sorted(target.due_marks(wait_s=0)):
-                target.deliver(random.sample(names, min(size, len(names))))
+            while deliver_some(target, random, size):
+                pass
             assert allowed_by_ringward(app) == allowed_by_tables(app, is_mixed=is_mixed)
     return wrong
 
@@ -178,7 +198,51 @@ def test_so_does_a_backlog_of_mixed_rows(empty, monkeypatch, seed):
         [[random.choice(changes)(random) for _ in range(3)] for _ in range(random.randint(1, 4))]
         for _ in range(100 if seed else 15)
     )
-    assert wrong_allows(empty, monkeypatch, random, backlogs, is_mixed=True, per_call=[1000]) == []
+    assert wrong_allows(empty, monkeypatch, random, backlogs, is_mixed=True) == []
+
+
+@pytest.mark.parametrize("is_mixed", [False, True])
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 6))])
+def test_so_do_deliveries_that_overlap_each_other_and_commits(empty, monkeypatch, seed, is_mixed):
+    """Each delivery may pause after its snapshot and before a request. Others then commit and deliver."""
+    random = seeded(seed)
+    set_up(app := empty, is_mixed=is_mixed)
+    states, wrong, depth = [], [], 0
+    for name in ("_WAIT_FOR_LEASE_S", "_WAIT_FOR_GATE_S"):
+        monkeypatch.setattr(catch_up, name, 0)
+
+    def commit():
+        app.commit(*(random.choice([share_change, link_change])(random) for _ in range(random.randint(1, 3))))
+        states.append(allowed_by_tables(app, is_mixed=is_mixed))
+
+    def pausing(method):
+        def paused(*arguments, **more):
+            nonlocal depth
+            if depth < 2 and len(states) < 6 and random.random() < 0.4:
+                depth += 1
+                commit()
+                for _ in range(random.randint(1, 3)):
+                    deliver_some(targets[depth], random, 1)
+                depth -= 1
+            return method(*arguments, **more)
+
+        return paused
+
+    after_each_request(monkeypatch, lambda: wrong.extend(allowed_by_ringward(app).difference(*states)))
+    monkeypatch.setattr(StoredRows, "_send", pausing(StoredRows._send))
+    monkeypatch.setattr(Delivery, "compare", pausing(Delivery.compare))
+    with app.target() as first, app.target() as second, app.target() as third:
+        targets = [first, second, third]
+        for _ in range(60 if seed else 8):
+            set_request_size(monkeypatch, random.choice([1, 1000]))
+            monkeypatch.setattr(order, "_LATE_S", random.choice([-1, 999]))
+            states[:] = [allowed_by_tables(app, is_mixed=is_mixed)]
+            commit()
+            commit()
+            while deliver_some(first, random, random.choice([1, 100])):
+                pass
+            assert (wrong, allowed_by_ringward(app)) == ([], states[-1])
+    assert "0 missing, 0 extra" in app.command("reconcile")
 
 
 EVE_IN_TEAM = "INSERT INTO members VALUES (1, 'eve')"
@@ -210,16 +274,30 @@ MIXED_BACKLOGS = {
         [EVE_IN_TEAM, TEAM_IS_BARRED, EVE_VIEWS_FOLDER],
         [["DELETE FROM folder_shares"], ["DELETE FROM members"]],
     ),
+    "a barred team gets its first grant, and someone who is barred then joins it": (
+        ["INSERT INTO document_shares VALUES (3, 'barred', NULL, 1)"],
+        [[TEAM_VIEWS_FOLDER], ["INSERT INTO folder_shares VALUES (1, 'barred', 'eve', NULL)"], [EVE_IN_TEAM]],
+    ),
+    "a ban is lifted before it is delivered": (
+        ["INSERT INTO folder_shares VALUES (3, 'barred', 'ann', NULL)"],
+        [
+            ["INSERT INTO folder_shares VALUES (1, 'barred', 'eve', NULL)"],
+            [EVE_VIEWS_FOLDER],
+            ["UPDATE documents SET parent = 3 WHERE id = 1"],
+            ["DELETE FROM folder_shares WHERE id = 1"],
+        ],
+    ),
 }
 
 
+@pytest.mark.parametrize("per_call", [1, 1000])
 @pytest.mark.parametrize("is_last", [False, True])
 @pytest.mark.parametrize("case", MIXED_BACKLOGS)
-def test_mixed_rows_on_one_path_allow_only_what_a_commit_allowed(empty, monkeypatch, case, is_last):
+def test_mixed_rows_on_one_path_allow_only_what_a_commit_allowed(empty, monkeypatch, case, is_last, per_call):
     before, backlog = MIXED_BACKLOGS[case]
     set_up(empty, is_mixed=True)
     empty.change(*before)
-    assert wrong_allows(empty, monkeypatch, OneByOne(is_last), [backlog], is_mixed=True, per_call=[1000]) == []
+    assert wrong_allows(empty, monkeypatch, OneByOne(is_last), [backlog], is_mixed=True, per_call=[per_call]) == []
 
 
 def test_a_value_that_a_rule_reads_follows_earlier_bans(empty):
@@ -298,13 +376,13 @@ CROWDS = {
 
 @pytest.fixture
 def small_batches(monkeypatch):
-    monkeypatch.setattr(mixed_changes, "BATCH_SIZE", 8)
+    monkeypatch.setattr(catch_up, "BATCH_SIZE", 4)
 
 
 @pytest.mark.usefixtures("small_batches")
 @pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 4))])
 @pytest.mark.parametrize("crowd", CROWDS)
-def test_small_transactions_stay_whole_beside_more_mixed_changes_than_a_batch_takes(empty, monkeypatch, crowd, seed):
+def test_transactions_stay_whole_in_more_mixed_changes_than_a_batch_takes(empty, monkeypatch, crowd, seed):
     set_up(app := empty, is_mixed=True)
     app.change(MANY_DOCUMENTS, TEAM_VIEWS_FOLDER, "INSERT INTO document_shares VALUES (4, 'barred', NULL, 1)")
     app.change(EVE_IN_TEAM, "UPDATE documents SET parent = 3 WHERE id = 1")
@@ -316,21 +394,15 @@ def test_small_transactions_stay_whole_beside_more_mixed_changes_than_a_batch_ta
     assert wrong_allows(app, monkeypatch, seeded(seed), [CROWDS[crowd] + small], is_mixed=True, per_call=[5]) == []
 
 
-@pytest.mark.usefixtures("small_batches")
-def test_a_batch_does_not_read_the_members_who_join_after_it(empty, monkeypatch):
+def test_a_delivery_does_not_read_the_members_who_wait(empty, monkeypatch):
     set_up(app := empty, is_mixed=True)
-    app.change(MANY_DOCUMENTS)
-    app.commit("DELETE FROM documents WHERE id = 3")
-    for statements in CROWDS["a team grows while documents move"]:
-        app.commit(*statements)
+    app.commit("DELETE FROM documents WHERE id = 3", "INSERT INTO members SELECT 1, generate_series(1, 20)")
     deliver_only(app, "team:1")
-    deliver_only(app, *(f"document:{key}" for key in range(3, 40)))
-    read, read_wanted = [], delivery.read_wanted
-    monkeypatch.setattr(delivery, "read_wanted", lambda *given: read.extend(given[2]) or read_wanted(*given))
-    with app.target() as target:
-        target.delivery("").deliver_batch(["team:1", *(f"document:{key}" for key in range(4, 8))])
-    members = [each for each in app.stored() if "#member@" in each]
-    assert (len(members), sum(each.entity == "team:1" for each in read)) == (4, 5)
+    read, read_wanted = [], findings.read_wanted
+    monkeypatch.setattr(findings, "read_wanted", lambda *given: read.extend(given[2]) or read_wanted(*given))
+    app.commit(EVE_IN_TEAM)
+    deliver_only(app, "team:1")
+    assert len(read) == 1
 
 
 @pytest.mark.usefixtures("small_batches")
@@ -355,15 +427,96 @@ def test_any_backlog_of_mixed_changes_arrives(empty, monkeypatch, seed):
         [[random.choice(changes)(random) for _ in range(2)] for _ in range(random.randint(1, 8))]
         for _ in range(20 if seed else 2)
     )
-    wrong_allows(app, monkeypatch, random, backlogs, is_mixed=True, per_call=[5, 1000])
+    assert wrong_allows(app, monkeypatch, random, backlogs, is_mixed=True, per_call=[5, 1000]) == []
     assert "0 missing, 0 extra" in app.command("reconcile")
 
 
-def test_more_mixed_changes_than_a_batch_takes_arrive_too(empty):
+MANY_FOLDERS = "INSERT INTO folders SELECT generate_series(4, 1200), 1"
+LARGE_MOVE = "UPDATE folders SET parent = 3 WHERE id > 3"
+
+
+def test_a_large_transaction_of_mixed_rows_arrives_at_once(empty, monkeypatch):
     set_up(app := empty, is_mixed=True)
-    app.change("INSERT INTO folders SELECT generate_series(4, 1200), 1; INSERT INTO members VALUES (1, 'ann')")
-    assert app.change("UPDATE folders SET parent = 3 WHERE id > 3", EVE_IN_TEAM) == "visible"
-    assert sum(each.endswith("#parent@folder:3") for each in app.stored()) == 1198
+    app.change(MANY_FOLDERS)
+    moved = []
+    after_each_request(monkeypatch, lambda: moved.append(sum(each.endswith("@folder:3") for each in app.stored())))
+    assert (app.change(LARGE_MOVE), moved) == ("visible", [1198])
+
+
+def test_a_revocation_does_not_wait_for_it(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change(MANY_FOLDERS, "INSERT INTO folder_shares VALUES (4, 'viewer', 'eve', NULL)")
+    send, seen = StoredRows._send, []
+
+    def revoking(self, part, *more):
+        if len(part) > 1000:
+            receipt = app.commit("DELETE FROM folder_shares")
+            deliver_only(app, "folder:4")
+            seen.append(app.wait(receipt))
+        return send(self, part, *more)
+
+    monkeypatch.setattr(StoredRows, "_send", revoking)
+    assert (app.change(LARGE_MOVE), seen) == ("visible", ["visible"])
+    assert "0 missing, 0 extra" in app.command("reconcile")
+
+
+def test_the_members_of_teams_that_are_used_in_one_way_need_no_common_transaction(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change(TEAM_VIEWS_FOLDER, "INSERT INTO document_shares VALUES (3, 'barred', NULL, 2)")
+    send, requests = StoredRows._send, []
+    monkeypatch.setattr(StoredRows, "_send", lambda *given: requests.append(given[1]) or send(*given))
+    app.change("INSERT INTO members SELECT teams.id, n FROM teams, generate_series(1, 1200) AS n")
+    sent = [({each.entity for each in request}, len(request)) for request in requests]
+    assert sent == [({"team:2"}, 1000), ({"team:2"}, 200), ({"team:1"}, 1000), ({"team:1"}, 200)]
+
+
+def test_mixed_rows_beyond_the_limit_of_the_node_wait_and_are_reported(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change(MANY_FOLDERS, EVE_VIEWS_FOLDER)
+    before, send = app.stored(), StoredRows._send
+
+    def refusing(self, part, *more):
+        if len(part) > 1000:
+            raise TooLarge("raise the limit", grpc.StatusCode.RESOURCE_EXHAUSTED)
+        return send(self, part, *more)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(StoredRows, "_send", refusing)
+        receipt = app.commit(LARGE_MOVE)
+        assert "raise the limit" in app.command("run", "--once", code=2)
+        assert (app.wait(receipt), app.stored()) == ("pending", before)
+        assert (app.change("DELETE FROM folder_shares"), app.allows("eve")) == ("visible", False)
+    app.deliver()
+    assert app.wait(receipt) == "visible"
+
+
+def test_a_new_document_gets_no_grant_before_the_link_that_waits(empty):
+    set_up(app := empty, is_mixed=True)
+    app.change("INSERT INTO folder_shares VALUES (3, 'barred', 'eve', NULL)")
+    app.commit("INSERT INTO documents VALUES (4, 3)", "INSERT INTO folder_shares VALUES (1, 'barred', 'ann', NULL)")
+    deliver_only(app, "document:4")
+    deliver_only(app, "folder:1")
+    app.commit("INSERT INTO document_shares VALUES (4, 'viewer', 'eve', NULL)")
+    deliver_only(app, "document:4")
+    assert not app.allows("eve", 4)
+
+
+def test_a_revocation_that_was_refused_with_its_whole_tenant_still_comes_first(empty, monkeypatch):
+    file = FILE.replace("{table: ", "{tenant: org, table: ").replace("  - table:", "  - tenant: org\n    table:")
+    column = f"ADD org text NOT NULL DEFAULT '{empty.tenant}'"
+    names = ("teams", "members", "folders", "documents", "folder_shares", "document_shares")
+    tables = TABLES + "".join(f"ALTER TABLE {each} {column};" for each in names)
+    (app := empty).set_up(file + "  - {table: teams, tenant: org}", tables=tables, schema=PLAIN)
+    app.change(ROWS, "INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
+
+    def refusing(*_):
+        raise CallFailed("slow down", grpc.StatusCode.RESOURCE_EXHAUSTED)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(StoredRows, "_send", refusing)
+        assert app.change("DELETE FROM document_shares") == "refused"
+    app.sql("UPDATE ringward_sync.ringward_outbox SET due_at = due_at + 999 WHERE error <> ''")
+    assert (app.change(EVE_IN_TEAM), app.allows("eve")) == ("visible", False)
 
 
 class OneByOne:
@@ -376,7 +529,13 @@ class OneByOne:
         return options[0]
 
     def sample(self, names, _):
-        return [names[-self.is_last]]
+        return names and [names[-self.is_last]]
+
+
+@pytest.fixture
+def late(monkeypatch):
+    """Every blocking change counts as a backlog."""
+    monkeypatch.setattr(order, "_LATE_S", -1)
 
 
 def deliver_only(app, *names):
@@ -405,16 +564,18 @@ def test_a_new_member_does_not_get_what_an_earlier_transaction_takes_from_the_te
     assert not app.allows("eve")
 
 
+@pytest.mark.usefixtures("late")
 @pytest.mark.parametrize("is_mixed", [False, True])
 def test_leaving_a_team_waits_for_no_backlog(empty, is_mixed):
     set_up(app := empty, is_mixed=is_mixed)
     app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1); INSERT INTO members VALUES (1, 'eve')")
     app.commit("INSERT INTO document_shares VALUES (2, 'viewer', 'ann', NULL); INSERT INTO members VALUES (1, 'ann')")
-    app.commit("DELETE FROM members WHERE person = 'eve'")
+    receipt = app.commit("DELETE FROM members WHERE person = 'eve'")
     deliver_only(app, "team:1")
-    assert not app.allows("eve")
+    assert (app.allows("eve"), app.wait(receipt)) == (False, "visible")
 
 
+@pytest.mark.usefixtures("late")
 @pytest.mark.parametrize("barred", ["document_shares VALUES (1", "folder_shares VALUES (1"])
 def test_nor_does_joining_a_team_that_is_barred(empty, barred):
     set_up(app := empty, is_mixed=True)
@@ -434,26 +595,30 @@ def test_nor_does_the_deletion_of_a_document(empty):
     assert (app.allows("eve"), app.wait(receipt)) == (False, "visible")
 
 
-def test_documents_wait_neither_for_each_other_nor_for_later_changes(empty):
+def test_documents_wait_neither_for_each_other_nor_for_the_grants_of_folders(empty):
     set_up(app := empty, is_mixed=True)
-    app.commit("INSERT INTO document_shares SELECT id, 'viewer', 'ann' FROM documents")
-    app.commit("INSERT INTO members VALUES (1, 'eve')")
+    app.commit("INSERT INTO document_shares SELECT id, 'viewer', 'ann' FROM documents", EVE_VIEWS_FOLDER)
+    deliver_only(app, "folder:2")
     deliver_only(app, "document:1")
     assert app.allows("ann")
 
 
 @pytest.mark.parametrize("is_mixed", [False, True])
-def test_a_team_that_keeps_changing_gets_its_older_members(empty, is_mixed):
+def test_a_catch_up_needs_no_pause_in_the_changes(empty, monkeypatch, is_mixed):
     set_up(app := empty, is_mixed=is_mixed)
-    first = app.commit("INSERT INTO teams VALUES (3); INSERT INTO members VALUES (3, 'ann')")
-    second = app.commit("INSERT INTO members VALUES (3, 'bob')")
-    app.commit("INSERT INTO document_shares VALUES (1, 'barred', 'eve', NULL)")
-    last = app.commit("INSERT INTO members VALUES (3, 'eve')")
-    deliver_only(app, "team:3")
-    assert {each for each in app.stored() if "team" in each} == {"team:3#member@user:ann", "team:3#member@user:bob"}
-    assert (app.wait(second), app.wait(last)) == ("visible", "pending")
-    app.deliver()
-    assert ("team:3#member@user:eve" in app.stored(), app.wait(first)) == (True, "visible")
+    receipt = app.commit(EVE_IN_TEAM, "DELETE FROM documents WHERE id = 3")
+    deliver_only(app, "team:1")
+    marks_of = catch_up.marks_of
+
+    def after_a_commit(*given):
+        app.commit("INSERT INTO members VALUES (1, 'ann')", "INSERT INTO document_shares VALUES (1, 'barred', 'ann')")
+        return marks_of(*given)
+
+    monkeypatch.setattr(catch_up, "marks_of", after_a_commit)
+    with app.target() as target:
+        target.find_waiting()
+        target.catch_up()
+    assert ("team:1#member@user:eve" in app.stored(), app.wait(receipt)) == (True, "visible")
 
 
 def test_a_link_that_waits_is_not_mistaken_for_a_subject_with_the_same_id(empty):
@@ -494,10 +659,9 @@ def test_a_new_document_waits_for_whoever_has_left_its_folder(empty):
     assert not app.allows("eve", 4)
 
 
-def test_a_backlog_also_orders_transactions_that_overlap(empty, monkeypatch):
+def test_transactions_that_overlap_are_ordered_by_their_commits(empty):
     set_up(app := empty, is_mixed=False)
     app.change("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
-    monkeypatch.setattr(order, "_FEW", 1)
     with psycopg.connect(app.uri) as other:
         other.execute("INSERT INTO members VALUES (1, 'eve')")
         app.commit("DELETE FROM document_shares")

@@ -112,7 +112,9 @@ def load_rows(aliases: Collection[str], arguments: Mapping[str, Any]) -> None:
     if rows:
         with Client(**arguments) as client:
             # A test may have frozen the clock, and nothing else writes to the tenant yet.
-            for row, error in stored_rows(client).repair(differences(rows, ()), reason="test", not_after=lambda: 2**32):
+            for row, error in stored_rows(client).repair(
+                differences(rows, ()), reason="test", not_after=lambda _: 2**32
+            ):
                 log.error("Ringward refused a change of %r: %r", row.entity, error)
 
 

@@ -10,11 +10,10 @@ those that Ringward has. A *watch* is a group of columns that a trigger observes
     storage      tables.py (marks, and the interface that an ORM implements), leases.py,
                  journal.py (recent deliveries, which a failover may lose)
     marking      watches.py (which columns), triggers/
-    delivering   delivery.py, selections.py (the rows for a mark), resolution.py (marks that name no entity yet),
-                 wanted.py (one value for each row), missing_rows.py (deleted rows)
-    safety       withholding.py (writes, but no new grants while a ban may be missing), order.py (what must be written
-                 first) with change_times.py and mixed_changes.py, links.py (inherited bans), denials.py (what may deny)
-                 with groups.py
+    delivering   delivery.py, findings.py with selections.py (the rows for a mark), resolution.py (marks that name no
+                 entity yet), wanted.py (one value for each row), missing_rows.py (deleted rows), remaining_marks.py
+    safety       order.py (what must wait), catch_up.py (delivers that), withholding.py (writes, but no new grants while
+                 a ban may be missing), links.py (inherited bans), denials.py (what may deny) with groups.py
     when         committed.py with receipts.py (right after a commit), worker.py (the rest), commands.py
     comparing    reconciliation.py (everything, and repairs), drift.py (in the background, and only reports),
                  twins.py (leaves out the other name of a renamed relation)

@@ -13,7 +13,7 @@ from itertools import count
 from typing import NoReturn
 
 from ..declarations import InvalidDeclaration, ensure_decided
-from ..errors import CallFailed, Unavailable
+from ..errors import CallFailed, TooLarge, Unavailable
 from ..rows import Difference, held_back_repair
 from .delivery import Delivery
 from .drift import compare_next_page
@@ -26,6 +26,7 @@ from .worker import deliver_due
 log = logging.getLogger("ringward_client")
 
 _INTERVAL_S = 1.0
+_REST_PER_ATTEMPT = 10
 _ROUNDS_PER_VERIFICATION = 60
 
 Print = Callable[[str], object]
@@ -109,11 +110,17 @@ def _work(delivery: Delivery, *, shard: bool) -> NoReturn:
     with delivery.database.transaction(is_snapshot=True) as transaction:
         status_of(transaction)  # fails without the tables
     rounds = count()
+    rests_until = 0.0
     while True:
+        began = time.monotonic()
         with _logging_failure("delivering"):
             if next(rounds) % _ROUNDS_PER_VERIFICATION == 0:
                 verify_triggers(delivery.database)
-            deliver_due(delivery)
+            try:
+                deliver_due(delivery, catches_up=began >= rests_until)
+            except TooLarge:  # each attempt reads the whole backlog, and revocations wait meanwhile
+                rests_until = began + _REST_PER_ATTEMPT * (time.monotonic() - began)
+                raise
         next_round = time.monotonic() + _INTERVAL_S  # a comparison takes its time from the pause
         with _logging_failure("comparing"):
             compare_next_page(delivery, shard=shard)

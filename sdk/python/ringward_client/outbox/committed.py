@@ -9,14 +9,16 @@ from typing import NamedTuple
 
 from ..declarations import InvalidDeclaration
 from ..errors import CallFailed, Unavailable
+from .catch_up import BACKLOG, catch_up, overtake
 from .delivery import Delivery
 from .receipts import Receipt
 from .resolution import resolve
-from .tables import BATCH_SIZE, Database, due_entities, receipted_entities
+from .tables import BATCH_SIZE, Database, receipted_entities
 
 log = logging.getLogger("ringward_client")
 
 _WAIT_FOR_LEASE_S = 2.0  # then the changes are left to the worker
+_PAUSE_S = 0.005
 _PROBE_TIMEOUT_S = 0.25
 _PAUSE_PER_FAILURE = 10  # the pause after a failed probe, as a multiple of that probe's duration
 _MAX_PAUSE_S = 30.0
@@ -50,7 +52,7 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt]) -> None
         else:
             outage = None
         _outages.pop(target, None)
-        _deliver(delivery, _entities_of(delivery.database, receipts))
+        _deliver(delivery, receipts)
     except Unavailable as error:
         now = time.monotonic()
         if outage:
@@ -64,27 +66,24 @@ def deliver_committed(delivery: Delivery, receipts: Collection[Receipt]) -> None
         log.warning("changes are left to the worker: %s", error, exc_info=not is_expected)
 
 
-def _deliver(delivery: Delivery, entities: Collection[str]) -> None:
-    """Deliver some entities, and also the earlier changes that they must follow; of a backlog only one batch."""
+def _deliver(delivery: Delivery, receipts: Collection[Receipt]) -> None:
+    """Deliver the marks of some receipts, and catch up for those that wait, unless there is a backlog."""
     database = delivery.database
     deadline = time.monotonic() + _WAIT_FOR_LEASE_S
-    results = [*delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S)]
+    results = [*delivery.deliver_waiting(_entities_of(database, receipts), wait_s=_WAIT_FOR_LEASE_S)]
     if busy := sum(len(each.busy) for each in results):
         log.warning("%d changes are left to the worker: another delivery has them", busy)
-    has_time = True
-    skipped = set[str]()
-    while waiting := skipped | {*entities}.intersection(entity for each in results for entity in each.waiting):
-        if not has_time:
+    for each in results:
+        overtake(delivery, each.urgent)
+    waiting = {entity for each in results for entity in each.waiting}
+    while waiting := waiting and waiting.intersection(_entities_of(database, receipts)):
+        result = catch_up(delivery, [*waiting][:BATCH_SIZE], is_brief=True) if time.monotonic() < deadline else BACKLOG
+        if result is BACKLOG:
             log.warning("%d changes are left to the worker: they must follow earlier ones", len(waiting))
             return
-        with database.transaction(is_snapshot=True) as transaction:
-            due = due_entities(transaction, except_types=())
-        resolve(database, due)
-        others = [each for each in due if each.partition(":")[0] in database.declarations]
-        batch = delivery.with_mixed([*others, *waiting])
-        skipped = waiting.difference(batch)
-        results = [*delivery.deliver_waiting(batch, wait_s=deadline - time.monotonic())]
-        has_time = time.monotonic() < deadline and len(due) <= BATCH_SIZE // 2
+        if result is None:
+            return
+        database.sleep(0 if result.marked else _PAUSE_S)
 
 
 def _entities_of(database: Database, receipts: Collection[Receipt]) -> list[str]:

@@ -6,10 +6,10 @@ after a newer one.
 
 from __future__ import annotations
 
-import logging
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass
+from contextlib import AbstractContextManager
+from dataclasses import KW_ONLY, dataclass, replace
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -20,24 +20,23 @@ from ..errors import CallFailed
 from ..rows import Difference, Row, StoredRows, differences
 from . import tables
 from .denials import Denials, entity_of, members_in
+from .findings import ApplicationRows, Findings, read_tables
+from .groups import restricting_changes
 from .journal import JournalEntry
-from .leases import Heartbeat, leased
+from .leases import Heartbeat, Lease, leased
 from .links import LACKS_BAN, LACKS_LINKS, Links, wake_dependents
-from .missing_rows import deleted_entities, rows_of_deleted, unrecorded_bans
-from .mixed_changes import later_marks, with_mixed
-from .order import DeliveryStage, Order
-from .selections import Selection, read_wanted, whole_entities, within_schema
+from .missing_rows import rows_of_deleted, unrecorded_bans
+from .order import Admits, DeliveryStage, Order, read_order
+from .remaining_marks import MAX_REASON, in_stage, marks_for, marks_of_refused
+from .resolution import resolved_marks
+from .selections import within_schema
 from .tables import Database, Mark, OutboxStatus, Transaction, batches
 from .triggers.installation import audit
 from .twins import without_twins
-from .wanted import WantedRows, merged
-from .withholding import GuardedWrite, Repair, Unwritten, owner_of
+from .wanted import merged
+from .withholding import GuardedWrite, Unwritten
 
-log = logging.getLogger("ringward_client")
-
-_RETRY_REFUSED_S = 60.0
 _PAUSE_S = 0.01
-_MAX_REASON = 1000
 
 
 class BatchResult(NamedTuple):
@@ -49,7 +48,7 @@ class BatchResult(NamedTuple):
         refused: The reason for each entity that was refused.
         unwritten: With ``only``, the reason for each row that was refused or withheld.
         lacking: With ``only``, the entities that may lack a ban.
-        waiting: The next stage of each entity that waits for the delivery of others; see order.py.
+        waiting: The entities with changes that wait for a catch-up, and ``urgent`` those changes that may overtake.
     """
 
     busy: Collection[str]
@@ -58,35 +57,12 @@ class BatchResult(NamedTuple):
     refused: Mapping[str, str] = {}
     unwritten: Mapping[Difference, str] = {}
     lacking: Collection[str] = ()
-    waiting: Mapping[str, DeliveryStage] = {}
+    waiting: Collection[str] = ()
+    urgent: Collection[Difference] = ()
 
     def unmarked_differences(self) -> list[Difference]:
         """Return the differences of which neither the entity nor the subject had a mark."""
         return [each for each in self.differences if each.entity not in self.marked and each.subject not in self.marked]
-
-
-class _Findings(NamedTuple):
-    """The result of reading a batch on both sides.
-
-    Attributes:
-        marks: By id.
-        gone: The entities that count as deleted.
-        whole: The entities of which not just a part was read.
-        unreadable: Why the application's rows of an entity could not be read.
-        hidden: The stored rows that are left as they are, each with the reason.
-        links: The stored rows of declared relations whose subject is gone.
-    """
-
-    marks: Mapping[int, Mark]
-    gone: set[str]
-    whole: Collection[str]
-    wanted: WantedRows
-    stored: Collection[Row]
-    differences: Sequence[Difference]
-    unreadable: Mapping[str, str]
-    hidden: Mapping[Row, str]
-    links: Collection[Row]
-    order: Order
 
 
 @dataclass
@@ -132,9 +108,13 @@ class Delivery:
         """
         return without_twins(rows, self.database.declarations, self.stored)
 
-    def with_mixed(self, entities: Iterable[str]) -> list[str]:
-        """Return the entities to deliver in place of some that are due; see mixed_changes.py."""
-        return with_mixed(self.database, Denials(self.stored, self.definitions), entities)
+    def resolved(self, transaction: Transaction, marks: Collection[Mark]) -> Iterable[Mark]:
+        """Return the marks that some unresolved ones stand for, without changing the outbox."""
+        return resolved_marks(self.database, transaction, marks)
+
+    def leased(self, entities: Collection[str]) -> AbstractContextManager[Lease]:
+        """Lease those of the entities that are free, for the duration of the block."""
+        return leased(self.database, entities, timeout_s=self.stored.timeout_s, heartbeat=self.heartbeat)
 
     def deliver_waiting(
         self,
@@ -145,30 +125,26 @@ class Delivery:
         is_dry: bool = False,
         only: Callable[[Difference], bool] | None = None,
     ) -> Iterator[BatchResult]:
-        """Deliver any number of entities with ``deliver_batch``, and those that wait again while that helps.
+        """Deliver any number of entities with ``deliver_batch``.
 
         Args:
             wait_s: How long to retry entities that are busy. Only those that are still busy then are reported as such.
         """
         deliver = partial(self.deliver_batch, compares_all=compares_all, is_dry=is_dry, only=only)
-        earlier: dict[str, DeliveryStage] = {}
-        waiting: dict[str, DeliveryStage] = {}
-        while True:
-            for result in (each for batch in batches(entities) for each in self._retry_busy(deliver, batch, wait_s)):
-                waiting |= result.waiting
-                yield result._replace(waiting={})
-            if not waiting or waiting == earlier:
-                break
-            earlier = waiting
-            entities = self.with_mixed(earlier)
-            waiting = {each: earlier[each] for each in earlier.keys() - entities}
-        if waiting:
-            yield BatchResult((), waiting=waiting)
+        for batch in batches(entities):
+            deadline = time.monotonic() + wait_s
+            result = deliver(batch)
+            while result.busy and time.monotonic() < deadline:
+                yield result._replace(busy=())
+                self.database.sleep(_PAUSE_S)
+                result = deliver(result.busy)
+            yield result
 
     def deliver_batch(
         self,
         entities: Collection[str],
         *,
+        with_waiting: bool = False,
         compares_all: bool = False,
         is_dry: bool = False,
         only: Callable[[Difference], bool] | None = None,
@@ -176,99 +152,116 @@ class Delivery:
         """Deliver those of the entities that have marks and can be leased.
 
         Args:
-            compares_all: Also deliver the entities without marks. One that has no row counts as deleted.
+            with_waiting: Also deliver their marks that wait.
+            compares_all: Do so, and also deliver the entities without marks. One that has no row counts as deleted.
             is_dry: Only compare; write nothing, and keep the marks.
-            only: Make only the changes that pass this test, and keep the marks.
+            only: Make only the changes that pass this test, and keep the marks. A repair has an order of its own.
         """
-        with leased(self.database, entities, timeout_s=self.stored.timeout_s, heartbeat=self.heartbeat) as lease:
-            result = BatchResult({*entities} - lease.entities)
+        with self.leased(entities) as lease:
+            busy = {*entities} - lease.entities
             if not lease.entities:
-                return result
+                return BatchResult(busy)
+            order = Order()
+            with self.database.transaction(is_snapshot=True) as transaction:
+                marks = tables.marks_of(transaction, lease.entities)
+                waiting = [] if with_waiting or compares_all else [key for key in marks if marks[key].due_at < 0]
+                left = [marks.pop(key) for key in waiting]
+                if not (only or is_dry):
+                    order = read_order(self.database, transaction, lease.entities, left, is_loaded=self.is_loaded)
+                unmarked = [Mark(each, None) for each in lease.entities if compares_all]
+                rows = read_tables(self.database, transaction, marks, unmarked)
             denials = Denials(self.stored, self.definitions)
-            read = self._compare(lease.entities, denials, compares_all=compares_all, is_step=bool(only or is_dry))
-            result = result._replace(marked={mark.entity for mark in read.marks.values()})
-            faults = [*read.wanted.faults]
             # A repair looks for missing rows itself.
-            if self.withholds_grants and not (is_dry or compares_all):
-                faults += self._unrecorded_bans(read, denials)
-            # An attribute whose value is unknown stays as it is.
-            unknown = {row[:6] for row in faults if not row[3]}
-            found = [each for each in filter(only, read.differences) if each[:6] not in unknown]
-            if is_dry:
-                return result._replace(differences=found, refused={entity_of(row): row[6] for row in faults})
+            read = self.compare(rows, denials, finds_missing_rows=not (is_dry or compares_all))
+            read.differences = [*filter(only, read.differences)]
             reason = "reconciliation" if compares_all else "outbox"
-            tokens = list[str]()
-            repair = partial(self.stored.repair, reason=reason, not_after=lease.begin_request, on_write=tokens.append)
-            left = self._write(read, found, faults, denials=denials, leased=lease.entities, repair=repair)
-            # Every request has been answered, so none can be applied late, and the lease may end at once.
-            lease.in_flight_until = 0.0
-            entry = JournalEntry(tokens, {each: each in read.gone for each in lease.entities}) if tokens else None
-            unwritten = dict.fromkeys([*left.withheld, *left.postponed], LACKS_BAN)
-            if only:
-                lease.finish((), (), entry)
-                unwritten |= left.refused
-                written = [each for each in found if each not in unwritten]
-                return result._replace(differences=written, unwritten=unwritten, lacking=left.holds.lacking)
-            if read.marks and not tokens:
-                # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
-                self.stored.wait_for_read_lease()
-            refused = _reasons(read, left, faults, lease.entities)
-            lease.finish(read.marks, self._remaining_marks(read, left, faults, refused), entry)
-            if any(each.error.endswith(LACKS_BAN) and each.entity not in refused for each in read.marks.values()):
-                wake_dependents(self.database)
-            written = [each for each in found if each not in unwritten]
-            return result._replace(refused=refused, differences=written, waiting=left.waiting)
+            if is_dry:
+                result = _result_of(read, Unwritten())._replace(refused={entity_of(row): row[6] for row in read.faults})
+            elif only:
+                result = self._write_step(lease, read, denials, reason)
+            else:
+                changes = [(read.owner_of(each), each) for each in read.differences]
+                admits = order.admits(changes, denials, emptied=read.emptied) if self.withholds_grants else None
+                result = self.complete([lease], read, denials, order, admits, reason=reason)
+        if order.is_late and result.waiting:
+            urgent = restricting_changes(result.urgent, self.stored, denials, gone=read.gone)
+            return result._replace(busy=busy, waiting={*result.waiting, *order.behind}, urgent=urgent)
+        return result._replace(busy=busy, waiting={*result.waiting, *order.behind}, urgent=())
 
-    def _retry_busy(
-        self, deliver: Callable[[Collection[str]], BatchResult], entities: Collection[str], wait_s: float
-    ) -> Iterator[BatchResult]:
-        deadline = time.monotonic() + wait_s
-        while (result := deliver(entities)).busy and time.monotonic() < deadline:
-            yield result._replace(busy=())
-            entities = result.busy
-            self.database.sleep(_PAUSE_S)
-        yield result
-
-    def _compare(self, entities: Collection[str], denials: Denials, *, compares_all: bool, is_step: bool) -> _Findings:
-        """Read leased entities in the application, and then in Ringward.
-
-        Args:
-            is_step: Whether the delivery is a step of a repair, which has an order of its own.
-        """
-        database = self.database
-        with database.transaction(is_snapshot=True) as transaction:
-            marks = tables.marks_of(transaction, entities)
-            later = [
-                marks.pop(key) for key in (() if compares_all else later_marks(database, transaction, denials, marks))
-            ]
-            order = Order(
-                database, transaction, denials, {} if is_step else marks, later=later, is_loaded=self.is_loaded
-            )
-            unmarked = [Mark(each, None) for each in entities if compares_all]
-            selections, rows, unreadable = read_wanted(database, transaction, [*marks.values(), *unmarked])
-            hidden = _hidden_rows(transaction, selections, rows)
-            readable = [mark for mark in (*marks.values(), *unmarked) if mark.entity not in unreadable]
-            gone = deleted_entities(database, transaction, readable)
+    def compare(self, rows: ApplicationRows, denials: Denials, *, finds_missing_rows: bool = True) -> Findings:
+        """Read leased entities in Ringward, after they have been read in the application."""
 
         def read_stored(definitions: Collection[Any]) -> tuple[list[Row], list[Row]]:
             members = members_in(definitions)
-            known, produced = within_schema(selections, rows, members) if members else (selections, rows)
+            selections, produced = (
+                within_schema(rows.selections, rows.rows, members) if members else (rows.selections, rows.rows)
+            )
             # ``rows_of_deleted`` reads all rows of deleted entities, so the selections skip them.
-            return produced, [row for each in known for row in each.without(gone).stored(self.stored)]
+            return produced, [row for each in selections for row in each.without(rows.gone).stored(self.stored)]
 
         try:
-            rows, stored = read_stored(self.definitions)
+            produced, stored = read_stored(self.definitions)
         except CallFailed as error:
             if error.code is not grpc.StatusCode.NOT_FOUND:
                 raise
-            rows, stored = read_stored(self.stored.definitions())
-        wanted = merged(rows)
-        hidden |= self._conditional_rows(stored)
-        removed, links = self._rows_of_deleted(gone)
+            produced, stored = read_stored(self.stored.definitions())
+        wanted = merged(produced)
+        hidden = rows.hidden | self._conditional_rows(stored)
+        removed, links = self._rows_of_deleted(rows.gone)
         stored = [*self.managed(row for row in stored if row not in hidden), *removed]
         found = differences(wanted.rows, stored)
-        whole = whole_entities(database, [*marks.values(), *unmarked])
-        return _Findings(marks, gone, whole, wanted, stored, found, unreadable, hidden, links, order)
+        faults = [*wanted.faults]
+        if self.withholds_grants and finds_missing_rows:
+            faults += self._unrecorded_bans(found, rows.gone, denials)
+        # An attribute whose value is unknown stays as it is.
+        unknown = {row[:6] for row in faults if not row[3]}
+        return Findings(
+            marks={**rows.marks},
+            entities=rows.entities,
+            gone=rows.gone,
+            emptied=rows.gone.difference(map(entity_of, wanted.rows)) if rows.gone else set(),
+            whole=rows.whole,
+            unreadable=rows.unreadable,
+            hidden=hidden,
+            stored=stored,
+            differences=[each for each in found if each[:6] not in unknown],
+            links=links,
+            faults=faults,
+            due={**wanted.due},
+        )
+
+    def complete(
+        self,
+        leases: Sequence[Lease],
+        read: Findings,
+        denials: Denials,
+        order: Order,
+        admits: Admits | None,
+        *,
+        reason: str = "outbox",
+    ) -> BatchResult:
+        """Write what is admitted, replace the marks, and finish the first of the leases.
+
+        The result's ``urgent`` has all mixed changes that wait.
+        """
+        left, entry = self._write(leases, read, denials, order, admits, reason=reason)
+        if read.marks and not entry:
+            # The rows may be those of a write that is not acknowledged yet, and that checks still lack.
+            self.stored.wait_for_read_lease()
+        refused = _reasons(read, left)
+        leases[0].finish(read.marks, self._remaining_marks(read, left, refused, is_gated=order.is_gated), entry)
+        if any(each.error.endswith(LACKS_BAN) and each.entity not in refused for each in read.marks.values()):
+            wake_dependents(self.database)
+        mixed = [each for each, stage in left.postponed.items() if stage is DeliveryStage.MIXED]
+        return _result_of(read, left)._replace(refused=refused, urgent=mixed)
+
+    def restrict(self, lease: Lease, read: Findings, denials: Denials, *, gate: Lease) -> Findings:
+        """Write only the bans and revocations, finish the lease, and return the findings with what was refused."""
+        left, entry = self._write(
+            [lease, gate], read, denials, Order(), lambda _, stage: stage is DeliveryStage.RESTRICT, reason="outbox"
+        )
+        lease.finish((), (), entry)
+        return replace(read, refused=left.refused)
 
     def _conditional_rows(self, stored: Iterable[Row]) -> dict[Row, str]:
         """Return the stored rows that have a condition and that no table can produce, each with the reason."""
@@ -289,51 +282,72 @@ class Delivery:
         removed, others = rows_of_deleted(self.database, self.stored, entities)
         return [*self.managed(removed, are_deleted=True)], [*self.managed(others)]
 
-    def _unrecorded_bans(self, read: _Findings, denials: Denials) -> list[Row]:
-        removals = [
-            one for one in read.differences if one.wanted is None and read.gone.isdisjoint((one.entity, one.subject))
-        ]
+    def _unrecorded_bans(self, found: Iterable[Difference], gone: set[str], denials: Denials) -> list[Row]:
+        removals = [each for each in found if each.wanted is None and gone.isdisjoint((each.entity, each.subject))]
         return unrecorded_bans(self.database, denials, removals, removed_with=lambda it: self._rows_of_deleted(it)[0])
+
+    def _write_step(self, lease: Lease, read: Findings, denials: Denials, reason: str) -> BatchResult:
+        left, entry = self._write([lease], read, denials, Order(), None, reason=reason)
+        lease.finish((), (), entry)
+        unwritten = dict.fromkeys(left.withheld, LACKS_BAN) | left.refused
+        written = [each for each in read.differences if each not in unwritten]
+        return _result_of(read, left)._replace(differences=written, unwritten=unwritten, lacking=left.holds.lacking)
 
     def _write(
         self,
-        read: _Findings,
-        found: Sequence[Difference],
-        faults: Collection[Row],
-        *,
+        leases: Collection[Lease],
+        read: Findings,
         denials: Denials,
-        leased: Collection[str],
-        repair: Repair,
-    ) -> Unwritten:
-        if not self.withholds_grants:
-            return Unwritten(dict(repair(found)))
-        links = Links(
-            self.database,
-            denials,
-            leased,
-            found,
-            may_have_refusals=not read.order.is_alone,
-            gone=read.gone,
-            to_gone=read.links,
-            read_to_gone=lambda: self._rows_of_deleted(read.gone)[1],
+        order: Order,
+        admits: Admits | None,
+        *,
+        reason: str,
+    ) -> tuple[Unwritten, JournalEntry | None]:
+        tokens = list[str]()
+        repair = partial(
+            self.stored.repair,
+            reason=reason,
+            not_after=lambda extra_s: min([each.begin_request(extra_s) for each in leases if each.entities]),
+            on_write=tokens.append,
         )
-        # This delivery finds out by itself what its own entities lack.
-        lacking = {*self.lacking}.difference(leased).union(read.unreadable)
-        emptied = read.gone.difference(map(entity_of, read.wanted.rows)) if read.gone else ()
-        write = GuardedWrite(links, read.order, denials, self.stored, read.stored, read.whole, faults, lacking, emptied)
-        return write.run(repair)
+        if self.withholds_grants:
+            links = Links(
+                self.database,
+                denials,
+                read.entities,
+                read.differences,
+                may_have_refusals=order.has_refusals,
+                gone=read.gone,
+                to_gone=read.links,
+                read_to_gone=lambda: self._rows_of_deleted(read.gone)[1],
+            )
+            # This delivery finds out by itself what its own entities lack.
+            lacking = {*self.lacking}.difference(read.entities).union(read.unreadable)
+            left = GuardedWrite(read, links, admits, denials, self.stored, lacking).run(repair)
+        else:
+            left = Unwritten(dict(repair(read.differences)))
+        # Every request has been answered, so none can be applied late, and the leases may end at once.
+        for lease in leases:
+            lease.in_flight_until = 0.0
+        return left, JournalEntry(tokens, {each: each in read.gone for each in read.entities}) if tokens else None
 
     def _remaining_marks(
-        self, read: _Findings, left: Unwritten, faults: Collection[Row], refused: Mapping[str, str]
+        self, read: Findings, left: Unwritten, refused: Mapping[str, str], *, is_gated: bool
     ) -> list[Mark]:
+        postponed = [(read.owner_of(each), each) for each in left.postponed]
         # A deletion stays pending only if it is incomplete. Otherwise it has just been sent.
-        incomplete = {*read.unreadable, *map(entity_of, left.holds.kept), *left.waiting}
+        incomplete = {*read.unreadable, *map(entity_of, left.holds.kept), *(owner for owner, _ in postponed)}
         kept = [each if each.entity in incomplete else each._replace(is_deleted=False) for each in read.marks.values()]
-        waiting = read.order.times.marks_for(((owner_of(each, left.waiting), each) for each in left.postponed), kept)
+        waiting = marks_for(postponed, kept, self.database.watches) if postponed else set()
+        delivered = [each for each in kept if is_gated and each not in waiting and each.changed_at]
+        waiting = {each._replace(is_deleted=each.is_deleted or each.entity in read.gone) for each in waiting}
+        mixed = {owner for owner, each in postponed if is_gated or left.postponed[each] is DeliveryStage.MIXED}
         return [
-            *self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *faults]),
-            *dict.fromkeys(each._replace(due_at=-float(left.waiting[each.entity]), error="") for each in waiting),
-            *(Mark(entity, None, due_at=due_at) for entity, due_at in read.wanted.due.items()),
+            *self._marks_of_refused(refused, kept, [*left.refused, *left.withheld, *read.faults]),
+            *in_stage((each for each in waiting if each.entity in mixed), DeliveryStage.MIXED),
+            *in_stage((each for each in waiting if each.entity not in mixed), DeliveryStage.ALLOW),
+            *in_stage(delivered, DeliveryStage.MIXED, keeps_time=False),
+            *(Mark(entity, None, due_at=due_at) for entity, due_at in read.due.items()),
         ]
 
     def _marks_of_refused(
@@ -346,39 +360,26 @@ class Delivery:
         return marks_of_refused(refused, marks)
 
 
-def marks_of_refused(refused: Mapping[str, str], marks: Collection[Mark]) -> Iterator[Mark]:
-    """Yield the marks that replace those of refused entities, and that are due later.
-
-    Args:
-        refused: The reason for each entity.
-    """
-    now = time.time()
-    deleted = {mark.entity for mark in marks if mark.is_deleted}
-    # The oldest mark comes last and wins, so that the status shows the true age of the change.
-    since = {mark.entity: mark.changed_at for mark in sorted(marks, key=lambda mark: -(mark.changed_at or now))}
-    for entity, error in refused.items():
-        log.error("a change of %r is not delivered: %r", entity, error)
-        yield Mark(entity, since.get(entity) or now, entity in deleted, now + _RETRY_REFUSED_S, error[:_MAX_REASON])
+def _result_of(read: Findings, left: Unwritten) -> BatchResult:
+    unwritten = {*left.withheld, *left.postponed}
+    return BatchResult(
+        (),
+        marked={mark.entity for mark in read.marks.values()},
+        differences=[each for each in read.differences if each not in unwritten],
+        waiting={*map(read.owner_of, left.postponed)},
+    )
 
 
-def _hidden_rows(transaction: Transaction, selections: Iterable[Selection], wanted: Iterable[Row]) -> dict[Row, str]:
-    """Return the rows that stay as Ringward has them, because it is undecided whether they count, with the reasons."""
-    found = dict(pair for each in selections for pair in each.undecided(transaction))
-    for row in wanted if found else ():
-        found.pop(row, None)
-    return found
-
-
-def _reasons(read: _Findings, left: Unwritten, faults: Iterable[Row], leased: Collection[str]) -> dict[str, str]:
+def _reasons(read: Findings, left: Unwritten) -> dict[str, str]:
     """Return why each entity is not delivered whole."""
-    withheld = {owner_of(each, leased) for each in left.withheld}
+    withheld = {*map(read.owner_of, left.withheld)}
     reasons = {entity: reason for entity, reason in left.holds.heirs.items() if entity in withheld}
     reasons |= read.unreadable
-    reasons |= {owner_of(each, leased): f"{each}: {error}" for each, error in left.refused.items()}
-    reasons |= {entity_of(row): row[6] for row in (*faults, *left.holds.kept)}
+    reasons |= {read.owner_of(each): f"{each}: {error}" for each, error in left.refused.items()}
+    reasons |= {entity_of(row): row[6] for row in (*read.faults, *left.holds.kept)}
     reasons |= {entity_of(row): reason for row, reason in read.hidden.items()}
-    for entity in {*read.unreadable, *withheld, *(each for each in left.holds.lacking if each in leased)}:
+    for entity in {*read.unreadable, *withheld, *(each for each in left.holds.lacking if each in read.entities)}:
         end = LACKS_LINKS if entity in left.holds.unlinked else LACKS_BAN
-        reason = reasons.get(entity, "")[: _MAX_REASON - len(end) - 2]
+        reason = reasons.get(entity, "")[: MAX_REASON - len(end) - 2]
         reasons[entity] = f"{reason}; {end}" if reason else end
     return reasons

@@ -1,4 +1,4 @@
-"""Tells which changes of memberships only take access away, by how the rows in Ringward use each group.
+"""Tells which changes of memberships only deny or only allow, by how the rows in Ringward use each group.
 
 If a schema can both grant and ban a type of groups, all its memberships are mixed rows. But joining a group is just a
 ban if that group is only banned, and leaving it is just a revocation if it is only granted something.
@@ -15,18 +15,33 @@ from .denials import Denials, entity_of, subject_of
 from .tables import BATCH_SIZE, batches, by_type
 
 
-def restricting_changes(found: Collection[Difference], stored: StoredRows, denials: Denials) -> set[Difference]:
+def restricting_changes(
+    found: Collection[Difference], stored: StoredRows, denials: Denials, *, gone: Collection[str] = ()
+) -> set[Difference]:
     """Return the changes of mixed rows that take access away, and give none.
+
+    Args:
+        gone: The deleted entities, which must keep their rows as long as their bans.
+    """
+    return one_way_changes([each for each in found if each.entity not in gone], stored, denials)[0]
+
+
+def one_way_changes(
+    found: Collection[Difference], stored: StoredRows, denials: Denials
+) -> tuple[set[Difference], set[Difference]]:
+    """Return the changes of mixed rows that give no access, and then the others that take none away.
 
     A value is never among them, nor is a link that an arrow follows.
     """
     mixed = (each for each in found if each.is_of(denials.mixed) and each.subject_type)
-    if not (changes := [each for each in mixed if each.subject_relation or not denials.is_link(each)]):
-        return set()
-    banned = _used(changes, found, stored, denials, {*denials.bans, *denials.excluded})
-    granted = _used(changes, found, stored, denials, denials.granting | denials.deciding)
-    joins = {each for each in banned - granted if _covers(each.wanted, each.stored)}
-    return joins | {each for each in granted - banned if _covers(each.stored, each.wanted)}
+    if not (changes := {each for each in mixed if each.subject_relation or not denials.is_link(each)}):
+        return set(), set()
+    not_banned = changes - _used(changes, found, stored, denials, {*denials.bans, *denials.excluded})
+    not_granted = changes - _used(changes, found, stored, denials, denials.granting | denials.deciding)
+    joins = {each for each in changes if _covers(each.wanted, each.stored)}
+    leaves = {each for each in changes if _covers(each.stored, each.wanted)}
+    restricting = (joins & not_granted) - not_banned | (leaves & not_banned) - not_granted
+    return restricting, (joins & not_banned) | (leaves & not_granted)
 
 
 def _covers(period: str | None, other: str | None) -> bool:
@@ -50,7 +65,8 @@ def _used(
     Args:
         found: All differences of the delivery. The rows that it writes count as stored.
     """
-    used = {each.subject for each in found if each.sets(members)}
+    # A group that is about to join another one may then be used in any way.
+    used = {each.subject for each in found if each.sets(members) or each.sets(denials.mixed)}
     inner = defaultdict(set)
     seen = level = {each.entity for each in changes if not each.is_of(members)}
     while level:

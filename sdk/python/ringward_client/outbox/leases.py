@@ -22,7 +22,7 @@ from uuid import uuid4
 
 import grpc
 
-from ..errors import CallFailed, Unavailable
+from ..errors import CallFailed, TooLarge, Unavailable
 from .journal import JournalEntry, add_entry
 from .tables import Database, Mark, Transaction, add_marks, places, qualified, remove_marks, unqualified
 
@@ -33,7 +33,11 @@ LEASE_S = 60.0
 
 SHORT_LEASE_S = 3.5
 
+GATE = "/catch-up:"
+"""The name of a tenant's lease for catch_up.py. It is no entity, and never has marks."""
+
 _CLOCK_SKEW_S = 1.0
+_PAUSE_S = 0.01
 # A request that gets one of these answers is not applied later.
 _REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.PERMISSION_DENIED)
 
@@ -71,7 +75,7 @@ def leased(
         renewed.add(lease)
         yield lease
     except CallFailed as error:
-        if error.code in _REFUSALS:
+        if error.code in _REFUSALS or isinstance(error, TooLarge):
             lease.in_flight_until = 0.0
         raise
     finally:
@@ -84,25 +88,40 @@ class Lease:
 
     Attributes:
         entities: The leased entities; empty once the lease is finished.
+        covered: The entities whose mixed rows it writes without leasing them. They are delivered again like those.
         in_flight_until: The time at which an unanswered request expires; 0 if there is none.
     """
 
     def __init__(self, database: Database, timeout_s: float, duration_s: float) -> None:
         self.entities: set[str] = set()
+        self.covered: Collection[str] = ()
         self.in_flight_until = 0.0
+        self._has_taken_over = False
         self._database = database
         self._duration_s = duration_s
         self._holder = uuid4().hex
+        self._lock = threading.Lock()  # a heartbeat must not shorten a lease that is being extended
         self._timeout_s = min(timeout_s, LEASE_S / 4)
         self._renewed_at = time.time()
 
-    def take(self, entities: Collection[str]) -> None:
-        """Lease those of the entities that are free."""
-        with self._database.transaction() as transaction:
-            taken = _take_leases(transaction, entities, self._holder, self._renewed_at + self._duration_s)
-            self.entities = {*taken}
-            if self._duration_s == SHORT_LEASE_S:
-                add_marks(transaction, _repeats(each for each, has_expired in taken.items() if has_expired))
+    def take(self, entities: Collection[str], *, wait_s: float = 0.0) -> bool:
+        """Lease those of the entities too that are free or become so in time, and return whether it has them all."""
+        deadline = time.monotonic() + wait_s
+        while missing := {*entities} - self.entities:
+            self.renew()
+            if not self.entities:
+                self._renewed_at = time.time()
+            with self._database.transaction() as transaction:
+                taken = _take_leases(transaction, missing, self._holder, self._renewed_at + self._duration_s)
+                self.entities = self.entities | taken.keys()
+                if self._duration_s == SHORT_LEASE_S and any(taken.values()):
+                    self._has_taken_over = True
+                    add_marks(transaction, _repeats(each for each, has_expired in taken.items() if has_expired))
+            if len(taken) < len(missing):
+                if time.monotonic() >= deadline:
+                    return False
+                self._database.sleep(_PAUSE_S)
+        return True
 
     def renew(self) -> None:
         """Extend the lease, unless it has most of its time left.
@@ -110,21 +129,23 @@ class Lease:
         Raises:
             Unavailable: The lease has run out, and another delivery has taken it.
         """
-        now = time.time()
-        entities = self.entities  # another thread may finish the lease
-        if entities and now > self._renewed_at + self._duration_s / 12:
-            with self._database.transaction() as transaction:
-                kept = _change_leases(transaction, entities, self._holder, now + self._duration_s)
-            if kept < len(entities):
-                raise Unavailable("the delivery took so long that another has taken over", grpc.StatusCode.ABORTED)
-            self._renewed_at = now
+        with self._lock:
+            if (now := time.time()) > self._renewed_at + self._duration_s / 12:
+                self._change_end(now)
 
-    def begin_request(self) -> float:
-        """Renew the lease as ``renew`` does, and return the time after which the next request must not be applied."""
+    def begin_request(self, extra_s: float = 0.0) -> float:
+        """Renew the lease as ``renew`` does, and return the time after which the next request must not be applied.
+
+        Args:
+            extra_s: How much longer than usual the request may take. The lease is extended by as much.
+        """
         now = time.time()
+        if extra_s:
+            with self._lock:
+                self._change_end(now + extra_s)
         self.renew()
         latest = self._renewed_at + self._duration_s - _CLOCK_SKEW_S
-        self.in_flight_until = min(now + self._timeout_s + _CLOCK_SKEW_S, latest)
+        self.in_flight_until = min(now + self._timeout_s + extra_s + _CLOCK_SKEW_S, latest)
         return self.in_flight_until
 
     def finish(self, delivered: Iterable[int], marks: Iterable[Mark], entry: JournalEntry | None = None) -> None:
@@ -139,17 +160,27 @@ class Lease:
             ends_at = self.in_flight_until + _CLOCK_SKEW_S if self.in_flight_until else None
             _change_leases(transaction, self.entities, self._holder, ends_at)
             if ends_at:
-                marks = _repeats(self.entities)
+                marks = _repeats({*self.entities, *self.covered})
+            elif self._has_taken_over:
+                marks = [*marks, *_repeats(self.covered)]
             remove_marks(transaction, delivered)
             add_marks(transaction, marks)
             if entry:
                 add_entry(transaction, entry)
         self.entities = set()
 
+    def _change_end(self, renewed_at: float) -> None:
+        if entities := self.entities:  # another thread may finish the lease
+            with self._database.transaction() as transaction:
+                kept = _change_leases(transaction, entities, self._holder, renewed_at + self._duration_s)
+            if kept < len(entities):
+                raise Unavailable("the delivery took so long that another has taken over", grpc.StatusCode.ABORTED)
+            self._renewed_at = renewed_at
+
 
 def _repeats(entities: Iterable[str]) -> list[Mark]:
     """Return the marks that have entities delivered again, once no earlier request can be applied any more."""
-    return [Mark(entity, None, due_at=time.time() + LEASE_S) for entity in entities]
+    return [Mark(entity, None, due_at=time.time() + LEASE_S) for entity in entities if entity != GATE]
 
 
 def _take_leases(transaction: Transaction, entities: Collection[str], holder: str, ends_at: float) -> dict[str, bool]:

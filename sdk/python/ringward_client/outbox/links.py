@@ -16,9 +16,8 @@ from typing import NamedTuple
 
 from ..rows import Difference, Row
 from .denials import Denials, entity_of, subject_of
-from .order import of_types
 from .selections import Selection, read_wanted, without_rows
-from .tables import Database, Mark, batches, by_type, undelivered_marks
+from .tables import Database, Mark, batches, by_type, of_types, undelivered_marks
 
 LACKS_BAN = "the entity may lack a ban, so its new grants are withheld"
 """Ends the reason of such an entity's refusal."""

@@ -18,10 +18,12 @@ from collections.abc import Callable, Collection, Generator, Iterable, Iterator,
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, groupby
+from math import inf
 from typing import NamedTuple
 
 from ..declarations import Declaration, InvalidDeclaration, members_of
 from ..rows import Comparison, Difference, Row, StoredRows, comparison
+from .catch_up import caught_up
 from .delivery import BatchResult, Delivery
 from .denials import Denials
 from .missing_rows import with_foreign_keys
@@ -109,9 +111,10 @@ class _Changes:
         """Compare the entities again, as ``Delivery.deliver_batch`` does."""
         differing = _entities_of(filter(only, self.candidates))
         others = (each for each in differing if each not in self.deleted and each not in self.foreign)
-        return self.delivery.deliver_waiting(
+        results = self.delivery.deliver_waiting(
             chain(sorted(self.deleted), others), wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=is_dry, only=only
         )
+        return caught_up(self.delivery, results, wait_s=_WAIT_FOR_LEASE_S)
 
     def may_remove(self, members: Collection[str]) -> bool:
         """Return whether a repair may remove a row of some members. A deleted entity may have rows of any."""
@@ -298,13 +301,14 @@ class _RepairSteps:
     def deliver_marked(self) -> Generator[BatchResult, None, Collection[str]]:
         """Deliver the changes that the outbox has now, in its order, and return the entities of those that remain."""
         delivery = replace(self.changes.delivery, withholds_grants=True)
-        left = marked_entities(delivery.database)
+        left = marked_entities(delivery.database, until=inf)
         until = max(left.values(), default=0.0)
         deadline = time.monotonic() + _WAIT_FOR_LEASE_S
         while left:
             resolved = [each for each in left if not parts_of(each)[1]]
-            for result in delivery.deliver_waiting(resolved, wait_s=_WAIT_FOR_LEASE_S):
-                yield result._replace(busy=(), waiting={}, refused={})  # a later step reports them
+            results = delivery.deliver_waiting(resolved, wait_s=_WAIT_FOR_LEASE_S)
+            for result in caught_up(delivery, results, wait_s=_WAIT_FOR_LEASE_S):
+                yield result._replace(busy=(), waiting=(), refused={})  # a later step reports them
             earlier = left
             left = marked_entities(delivery.database, until=until)
             if left == earlier and time.monotonic() > deadline:

@@ -6,11 +6,11 @@ An unresolved mark has a key from which Python must still find the entity. watch
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from ..declarations import Source
 from ..keys import id_text
-from .delivery import marks_of_refused
+from .remaining_marks import marks_of_refused
 from .selections import BAD_VALUE, existing, ids_of
 from .tables import Database, Mark, Transaction, add_marks, batches, take_marks
 from .watches import ALL, KEY, REPLACED, parts_of
@@ -30,6 +30,15 @@ def resolve(database: Database, entities: Iterable[str]) -> bool:
                 for marks in batches(take_marks(transaction, part)):
                     add_marks(transaction, _resolved_or_refused(database, transaction, marks))
     return bool(groups)
+
+
+def resolved_marks(database: Database, transaction: Transaction, marks: Iterable[Mark]) -> Iterator[Mark]:
+    """Yield the marks of the entities that some unresolved ones stand for, as far as those are known."""
+    groups = defaultdict(list)
+    for mark in marks:
+        groups[parts_of(mark.entity)[:2]].append(mark)
+    for part in (part for group in groups.values() for part in batches(group)):
+        yield from (each for each in _resolved_or_refused(database, transaction, part) if not parts_of(each.entity)[1])
 
 
 def _resolved_or_refused(database: Database, transaction: Transaction, marks: Sequence[Mark]) -> list[Mark]:

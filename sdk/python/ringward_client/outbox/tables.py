@@ -14,6 +14,7 @@ tenant ``acme`` sees that entity as ``document:7``, and sees no other tenant's.
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -37,23 +38,8 @@ MARK_COLUMNS = "entity, changed_at, is_deleted, due_at, error"
 IS_OF_ENTITY = f"replace(entity, '/{ALL}:', '') = entity"
 """Leaves out the marks that ask for the comparison of a type."""
 
-OLDEST_OF_STAGE = (
-    "(SELECT changed_at FROM {source} WHERE due_at BETWEEN -{stage} AND -{stage}"  # noqa: S608 - constants
-    f" AND changed_at IS NOT NULL AND {IS_OF_ENTITY} ORDER BY due_at, changed_at LIMIT 1)"
-)
-"""A subquery for the time of the oldest change in a stage. Its form asks for an index on both columns."""
-
-_WAITS = (
-    *(
-        f"due_at < {-each} AND changed_at >= {OLDEST_OF_STAGE.format(source='ringward_outbox', stage=each)}"
-        for each in range(3)
-    ),
-    # Without ``+ 0``, PostgreSQL would walk the primary key past all marks that wait.
-    f"due_at < 0 AND id > (SELECT min(id + 0) FROM ringward_outbox WHERE due_at = 0 AND {IS_OF_ENTITY})",  # noqa: S608
-)
-
-IS_NEXT = f"NOT coalesce({' OR '.join(_WAITS)}, false)"
-"""A mark waits neither for a stage of an earlier change, nor behind a new mark. It ignores types and tenants."""
+HAS_START = "entity LIKE ? ESCAPE '!'"
+"""Takes one of the values that ``of_types`` returns."""
 
 WRITE_LOCK = "UPDATE ringward_leases SET holder = holder WHERE 0"
 """Takes SQLite's write lock, since a transaction that reads first fails if another one writes before it does."""
@@ -239,14 +225,24 @@ def add_marks(transaction: Transaction, marks: Iterable[Mark]) -> None:
         transaction.execute(statement, [value for row in rows for value in row])
 
 
+def marks_where(transaction: Transaction, condition: str, values: Sequence[object]) -> dict[int, Mark]:
+    """Return the marks that meet a condition, by id. It may end with an order and a limit."""
+    rows = transaction.execute(f"SELECT id, {MARK_COLUMNS} FROM ringward_outbox WHERE {condition}", values)  # noqa: S608 - constants
+    return {row[0]: _mark(row[1:], transaction.tenant) for row in rows}
+
+
 def marks_of(transaction: Transaction, entities: Collection[str]) -> dict[int, Mark]:
     """Return the marks of up to ``BATCH_SIZE`` entities by id, except for repeat deliveries that are not due yet."""
-    rows = transaction.execute(
-        f"SELECT id, {MARK_COLUMNS} FROM ringward_outbox"  # noqa: S608 - constants
-        f" WHERE (changed_at IS NOT NULL OR due_at <= ?) AND entity IN ({places(entities)})",
-        [time.time(), *(qualified(each, transaction.tenant) for each in entities)],
-    )
-    return {row[0]: _mark(row[1:], transaction.tenant) for row in rows}
+    names = [qualified(each, transaction.tenant) for each in entities]
+    condition = f"(changed_at IS NOT NULL OR due_at <= ?) AND entity IN ({places(names)})"
+    return marks_where(transaction, condition, [time.time(), *names]) if names else {}
+
+
+def of_types(transaction: Transaction, kinds: Collection[str]) -> tuple[str, list[str]]:
+    """Return a condition for the marks of some types that may be of the transaction's tenant, and its values."""
+    starts = [each for kind in sorted(kinds) for each in (qualified(f"{kind}:", transaction.tenant), f"{kind}/")]
+    condition = " OR ".join([HAS_START] * len(starts))
+    return f"({condition}) AND {IS_OF_ENTITY}", [re.sub("[!%_]", r"!\g<0>", each) + "%" for each in starts]
 
 
 def undelivered_marks(transaction: Transaction, entities: Iterable[str]) -> list[Mark]:
@@ -277,14 +273,14 @@ def remove_marks(transaction: Transaction, ids: Iterable[int]) -> None:
 
 
 def due_entities(transaction: Transaction, *, except_types: Collection[str]) -> list[str]:
-    """Return the entities of the oldest marks that are due and not being delivered."""
+    """Return the entities of the oldest marks that are due, neither wait nor are being delivered."""
     # The marks of a type begin with ``type:``, or with ``type/`` if they are unresolved.
     others = " AND substr(entity, 1, ?) NOT IN (?, ?)" * len(except_types)
     # NOT EXISTS would become a join, which reads all leases for each mark if the statistics are of empty tables.
     rows = transaction.execute(
-        "SELECT entity FROM ringward_outbox AS mark WHERE due_at <= ?"  # noqa: S608 - constants
+        "SELECT entity FROM ringward_outbox AS mark WHERE due_at BETWEEN 0 AND ?"  # noqa: S608 - constants
         f" AND coalesce((SELECT ends_at FROM ringward_leases WHERE entity = mark.entity), 0) <= ?{others}"
-        f" AND {IS_NEXT} ORDER BY id LIMIT {BATCH_SIZE}",
+        f" ORDER BY id LIMIT {BATCH_SIZE}",
         [time.time()] * 2 + [each for kind in except_types for each in (len(kind) + 1, f"{kind}:", f"{kind}/")],
     )
     return [*dict.fromkeys(entity for (entity,) in rows)]

@@ -7,12 +7,14 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Iterator
 
-from ..errors import CallFailed
+from ..errors import CallFailed, TooLarge
 from . import tables
-from .delivery import BatchResult, Delivery, marks_of_refused
+from .catch_up import catch_up, overtake
+from .delivery import BatchResult, Delivery
 from .journal import verify_next_entries
-from .order import DeliveryStage
+from .leases import GATE
 from .reconciliation import TooManyDeletions, reconcile
+from .remaining_marks import marks_of_refused
 from .resolution import resolve
 from .tables import Mark
 from .watches import ALL, comparison_marks, parts_of
@@ -23,32 +25,37 @@ _COMPARISON_S = 600.0  # then another worker starts the comparison again
 _RETRY_COMPARISON_S = 3600.0
 
 
-def deliver_due(delivery: Delivery) -> int:
+def deliver_due(delivery: Delivery, *, catches_up: bool = True) -> int:
     """Deliver until no mark is due, and return the number of delivered entities.
 
     Raises CallFailed at once. A type whose tables cannot be read blocks no other type; its error is raised at the end.
     """
     count = 0
     failures = dict[str, Exception]()
-    waiting = dict[str, DeliveryStage]()
     while True:
         with delivery.database.transaction(is_snapshot=True) as transaction:
             due = tables.due_entities(transaction, except_types=failures)
-        earlier = count, waiting
-        waiting = {}
-        entities = delivery.with_mixed(due) if due else ()
-        for batch in tables.batches(each for each in entities if parts_of(each)[0] not in failures):
-            for result in _deliver_readable(delivery, batch, failures):
-                count += _delivered(result)
-                waiting |= result.waiting
-        has_more = _verify_deliveries(delivery)
-        # An entity that waits stays due if only a later one of its changes waits, perhaps for a type that has failed.
-        is_stalled = (count, waiting) == earlier and waiting.keys() >= {*due}.intersection(entities)
-        if not has_more and (not due or is_stalled):
+        for result in _deliver_readable(delivery, due, failures) if due else ():
+            count += _delivered(result)
+            overtake(delivery, result.urgent)
+        caught = _catch_up(delivery, failures) if catches_up else BatchResult(())
+        count += _delivered(caught)
+        if not (_verify_deliveries(delivery) or due or caught.marked):
             break
     if failures:
         raise next(iter(failures.values()))
     return count
+
+
+def _catch_up(delivery: Delivery, failures: dict[str, Exception]) -> BatchResult:
+    """Catch up, unless that has failed before. Add its error to ``failures``, except if the node is at fault."""
+    try:
+        return (GATE not in failures and catch_up(delivery)) or BatchResult(())
+    except Exception as error:
+        if isinstance(error, CallFailed) and not isinstance(error, TooLarge):
+            raise
+        failures[GATE] = error
+        return BatchResult(())
 
 
 def _verify_deliveries(delivery: Delivery) -> bool:

@@ -18,7 +18,8 @@ from ringward.tools.client.pace import JobPace
 from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.delivery import rows_of_tenant
 from ringward.tools.sync.installation import COMPARISON, IS_COMPARISON, IS_LOADED
-from ringward.tools.sync.rounds import SyncTarget, is_of_tenant, named_tenants, recorded_tenants
+from ringward.tools.sync.placement import named_tenants, recorded_tenants
+from ringward.tools.sync.rounds import SyncTarget, is_of_tenant
 
 _REMEDY = (
     "review that with `ringward sync reconcile`, and then add --repair with --allow-mass-deletion or a higher"

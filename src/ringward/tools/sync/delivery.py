@@ -13,12 +13,15 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
 from ringward.sdk.declarations import InvalidDeclaration
 from ringward.sdk.operations import Scope
-from ringward.sdk.outbox.delivery import Delivery, marks_of_refused
+from ringward.sdk.outbox.delivery import Delivery
+from ringward.sdk.outbox.remaining_marks import marks_of_refused
 from ringward.sdk.outbox.selections import without_rows
-from ringward.sdk.outbox.tables import Mark, batches
+from ringward.sdk.outbox.tables import Mark, Transaction, batches
+from ringward.sdk.outbox.watches import parts_of
 from ringward.sdk.rows import Difference, Row, StoredRows
 from ringward.tools.client.connection import DEPTH, NodeClient
-from ringward.tools.sync.database import SyncDatabase
+from ringward.tools.sync.database import SyncDatabase, SyncTransaction
+from ringward.tools.sync.placement import placed_marks
 from ringward.tools.transfer.reconcile.templates import declared_by, split_template
 
 
@@ -62,6 +65,14 @@ class SyncDelivery(Delivery):
                     elif are_deleted:
                         undecided.append(row)
             yield from self._of_missing_rows(undecided) if undecided else ()
+
+    def resolved(self, transaction: Transaction, marks: Collection[Mark]) -> Iterator[Mark]:
+        """Yield this tenant's marks for some unplaced ones."""
+        assert isinstance(transaction, SyncTransaction), "it is of this database"
+        for kind, declaration in self.database.declarations.items():
+            for part in batches(each for each in marks if parts_of(each.entity)[0] == kind):
+                placed = placed_marks(transaction, declaration, part)
+                yield from (mark for _, tenant, mark in placed if tenant == self.database.tenant)
 
     def _coverage(self, row: Row) -> tuple[bool, bool]:
         """Return whether a template can produce a row, and whether one is responsible for it, as in ``reconcile``."""

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from ringward.model.errors import InvalidRequest
-from ringward.sdk.outbox.tables import IS_NEXT, Mark, add_marks
+from ringward.sdk.outbox.tables import Mark, add_marks
 from ringward.sdk.outbox.triggers import installation as triggers
 from ringward.sdk.outbox.watches import ALL
 from ringward.tools.documents.documents import SourceDocument
@@ -23,7 +23,6 @@ COMPARISON = f"/{ALL}:"
 IS_COMPARISON = f"entity ~ '^[^:]*/{ALL}:'"
 IS_REFUSED = "(due_at > 0 AND error <> '')"
 IS_LOADED = "(SELECT compared_at IS NOT NULL FROM ringward_installation)"
-IS_READY = f"{IS_NEXT} AND (due_at >= 0 OR {IS_LOADED})"
 OTHER_FILE = "RW001"
 """The SQLSTATE of ``expect``."""
 
@@ -57,7 +56,7 @@ _PATH = f"SET search_path = pg_catalog, {SCHEMA}, pg_temp"
 _POLLING = f"{_PATH} SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off SET plan_cache_mode = auto"
 # - ``due`` polls within the database, so that neither the triggers need NOTIFY, which serializes commits, nor the
 #   worker LISTEN, which no pooler carries. It returns the newest and the oldest marks in turns, so that a backlog
-#   delays no new change.
+#   delays no new change. It leaves out those that wait for a catch-up.
 # - A receipt has the id of a transaction and its time, which is that of its marks. Marks that replace them keep it.
 _FUNCTIONS = f"""
 CREATE OR REPLACE FUNCTION {SCHEMA}.expect(expected text) RETURNS void LANGUAGE plpgsql {_PATH} AS $$
@@ -75,13 +74,16 @@ DECLARE
 BEGIN
   LOOP
     moment := extract(epoch FROM clock_timestamp());
-    IF (SELECT min(due_at) FROM ringward_outbox) <= moment THEN
+    IF (SELECT min(due_at) FROM ringward_outbox WHERE due_at >= 0) <= moment THEN
       RETURN QUERY SELECT entity FROM (
         (SELECT entity, 2 * row_number() OVER (ORDER BY due_at DESC, changed_at DESC ROWS CURRENT ROW) AS place
          FROM ringward_outbox AS mark WHERE due_at BETWEEN 0 AND 0 AND changed_at IS NOT NULL AND {_IS_DUE}
          ORDER BY due_at DESC, changed_at DESC LIMIT most / 2) UNION ALL
-        (SELECT entity, 2 * row_number() OVER (ORDER BY id) + 1 FROM ringward_outbox AS mark
-         WHERE {_IS_DUE} AND {IS_READY} ORDER BY id LIMIT most / 2)
+        (SELECT entity, 2 * row_number() OVER (ORDER BY due_at, changed_at ROWS CURRENT ROW) + 1
+         FROM ringward_outbox AS mark WHERE due_at BETWEEN 0 AND 0 AND {_IS_DUE}
+         ORDER BY due_at, changed_at LIMIT most / 2) UNION ALL
+        (SELECT entity, 2 * row_number() OVER (ORDER BY due_at ROWS CURRENT ROW) + 1
+         FROM ringward_outbox AS mark WHERE due_at > 0 AND {_IS_DUE} ORDER BY due_at LIMIT most / 2)
       ) AS both_ends GROUP BY entity ORDER BY min(place);
       EXIT WHEN FOUND;
     END IF;

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby
 from math import inf
@@ -15,25 +15,31 @@ import grpc
 
 from ringward.api.rpc.tenancy import check_tenant_id
 from ringward.model.errors import InvalidRequest
-from ringward.sdk.declarations import Declaration, members_of
+from ringward.sdk.declarations import members_of
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
+from ringward.sdk.outbox.catch_up import catch_up, overtake
 from ringward.sdk.outbox.denials import members_in
 from ringward.sdk.outbox.leases import Heartbeat
-from ringward.sdk.outbox.tables import BATCH_SIZE, Mark, batches, qualified, unqualified
+from ringward.sdk.outbox.order import OF_WHOLE_TENANT
+from ringward.sdk.outbox.remaining_marks import MAX_REASON
+from ringward.sdk.outbox.tables import BATCH_SIZE, batches, qualified, unqualified
 from ringward.sdk.outbox.watches import UNPLACED, parts_of
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.sync.connections import SCHEMA, StatementFailed
-from ringward.tools.sync.database import SyncDatabase, SyncTransaction
+from ringward.tools.sync.database import SyncDatabase
 from ringward.tools.sync.delivery import SyncDelivery, marks_by_transaction, rows_of_tenant
-from ringward.tools.sync.installation import IS_LOADED, IS_READY, OTHER_FILE
-from ringward.tools.sync.selects import tenants_by_id, tenants_of
+from ringward.tools.sync.installation import IS_LOADED, OTHER_FILE
+from ringward.tools.sync.placement import named_tenants, placed_marks
 
 _log = logging.getLogger(__name__)
 
+_MAX_REASON = MAX_REASON - len(OF_WHOLE_TENANT)
 _MAX_PLACED = 10 * BATCH_SIZE
 _ROUND_S = 0.2  # then the remaining tenants wait, so that new marks are seen
 _SCHEMA_AGE_S = 2.0
+_RETRY_CATCH_UP_S = 0.02
+_REST_PER_ATTEMPT = 5  # the pause after a failed catch-up, as a multiple of its duration
 _RETRY_TYPE_S = 1.0
 _REPORT_TYPE_S = 5.0
 _MAX_RETRY_TENANT_S = 60.0
@@ -62,8 +68,9 @@ class SyncTarget:
     # The types whose tables could not be read, each with the time and the reason.
     _unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
     _definitions: dict[str, tuple[float, Collection[Any]]] = field(default_factory=dict)
-    # The tenants in which mixed rows have had to wait. The others are spared the search for such rows.
-    _mixed_tenants: set[str] = field(default_factory=set)
+    # The tenants that may have waiting changes, each with the time of its next catch-up, and why the last one failed.
+    _behind: dict[str, float] = field(default_factory=dict)
+    _stalled: dict[str, str] = field(default_factory=dict)
     _loaded_stamp: str | None = None
     _recorded: set[str] = field(default_factory=set)
 
@@ -76,6 +83,31 @@ class SyncTarget:
         """Return why the changes of some types are not delivered. Another worker may have delivered older ones."""
         recent = time.monotonic() - _REPORT_TYPE_S
         return [reason for since, reason in self._unreadable.copy().values() if since > recent]
+
+    def stalled_tenants(self) -> list[str]:
+        """Return why the waiting changes of some tenants are not delivered."""
+        return [*self._stalled.copy().values()]
+
+    def find_waiting(self) -> None:
+        """Note the tenants with waiting changes, which another worker may have left."""
+        tenant = "substring(entity FROM ':([^/]*)/')" if self.database.mapping.file.has_tenants else "''"
+        with self.database.transaction() as transaction:
+            found = transaction.execute(f"SELECT DISTINCT {tenant} FROM ringward_outbox WHERE due_at < 0")  # noqa: S608
+        for (each,) in found:
+            self._behind.setdefault(each, 0.0)
+
+    def next_catch_up_s(self) -> float:
+        """Return the seconds until ``catch_up`` has something to try."""
+        return max(0.0, min(self._behind.copy().values(), default=inf) - time.monotonic())
+
+    def catch_up(self) -> int:
+        """Deliver some waiting changes, and return as ``deliver`` does. Only one thread may call it."""
+        began = time.monotonic()
+        changed = 0
+        for tenant, due_at in sorted(self._behind.copy().items(), key=lambda each: each[1]):
+            if due_at <= began and time.monotonic() < began + _ROUND_S:
+                changed += self._catch_up(tenant)
+        return changed
 
     def due_marks(self, *, wait_s: float) -> list[str]:
         """Return the names of some marks that are due and not being delivered, as soon as there are any."""
@@ -107,7 +139,7 @@ class SyncTarget:
                 entities.update(
                     unqualified(each, tenant) for each in self._due_under(f":{tenant}/", BATCH_SIZE - len(entities))
                 )
-            changed += sum(self._deliver(tenant, sorted(each)) for each in batches(self._with_mixed(tenant, entities)))
+            changed += sum(self._deliver(tenant, sorted(each)) for each in batches(entities))
             if time.monotonic() > deadline:
                 break
         return changed
@@ -124,11 +156,30 @@ class SyncTarget:
                 transaction.execute("INSERT INTO ringward_tenants VALUES (?) ON CONFLICT DO NOTHING", [tenant])
             self._recorded.add(tenant)
 
-    def _with_mixed(self, tenant: str, entities: Collection[str]) -> Collection[str]:
-        if tenant not in self._mixed_tenants or not self._is_loaded():
-            return entities
-        _, definitions = self._definitions[tenant]
-        return replace(self.delivery(tenant), definitions=definitions).with_mixed(entities)
+    def _catch_up(self, tenant: str) -> int:
+        """Deliver a batch of a tenant's waiting changes, and decide when to go on."""
+        began = time.monotonic()
+        # Remove the tenant first, since another thread may add it meanwhile.
+        del self._behind[tenant]
+        pause_s: float | None = _RETRY_TYPE_S
+        try:
+            result = catch_up(self._informed(tenant))
+            pause_s = None if result is None else 0.0 if result.marked else _RETRY_CATCH_UP_S
+        except (CallFailed, StatementFailed) as error:
+            if not (is_of_tenant(error) if isinstance(error, CallFailed) else error.sqlstate != OTHER_FILE):
+                raise
+            pause_s = max(_RETRY_TYPE_S, _REST_PER_ATTEMPT * (time.monotonic() - began))
+            self._stalled[tenant] = f"{tenant}{tenant and ': '}grants and mixed rows are not delivered: {error}"
+            return 0
+        finally:
+            if pause_s is not None:
+                self._behind[tenant] = time.monotonic() + pause_s
+        self._stalled.pop(tenant, None)
+        return len(result.differences) if result else 0
+
+    def _informed(self, tenant: str) -> SyncDelivery:
+        delivery = self.delivery(tenant)
+        return replace(delivery, definitions=self._definitions_of(delivery), is_loaded=self._is_loaded())
 
     def _deliver(self, tenant: str, entities: Sequence[str]) -> int:
         by_type = {kind: [*same] for kind, same in groupby(entities, lambda each: parts_of(each)[0])}
@@ -139,8 +190,11 @@ class SyncTarget:
         ]:
             return self._drop(delivery, removed) + self._deliver(tenant, sorted({*entities} - {*removed}))
         try:
-            informed = replace(delivery, definitions=self._definitions_of(delivery), is_loaded=self._is_loaded())
+            informed = self._informed(tenant)
             result = informed.deliver_batch(entities) if entities else None
+            if result and result.waiting:
+                self._behind.setdefault(tenant, 0.0)
+                overtake(informed, result.urgent)
         except StatementFailed as error:
             if len(by_type) > 1:
                 return sum(self._deliver(tenant, each) for each in by_type.values())
@@ -155,8 +209,6 @@ class SyncTarget:
             self._unreadable.pop(kind, None)
         if result is None or not result.marked:
             return 0
-        if any(stage.is_mixed for stage in result.waiting.values()):
-            self._mixed_tenants.add(tenant)
         self.record_tenant(tenant)
         return len(result.differences)
 
@@ -204,14 +256,16 @@ class SyncTarget:
                 # Nothing is stored under such an id, so nothing is left to deliver once no row names it.
                 if tenant not in named_tenants(transaction, delivery.database):
                     return
-            refused = marks_by_transaction({each.entity: reason for each in marks}, marks)
+            refused = marks_by_transaction(
+                {each.entity: reason[:_MAX_REASON] + OF_WHOLE_TENANT for each in marks}, marks
+            )
             waits = ((each, min(max(now - (each.changed_at or now), 1), _MAX_RETRY_TENANT_S)) for each in refused)
             tables.add_marks(transaction, (each._replace(due_at=now + wait_s) for each, wait_s in waits))
 
     def _due_under(self, infix: str, limit: int) -> list[str]:
         """Return the names of some due marks that begin with a type and a text."""
         statement = (
-            f"SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at <= 0 AND {IS_READY}"  # noqa: S608
+            "SELECT entity FROM ringward_outbox WHERE entity > ? AND entity < ? AND due_at + 0 = 0"
             " ORDER BY entity LIMIT ?"
         )
         after = infix[:-1] + chr(ord(infix[-1]) + 1)
@@ -231,7 +285,10 @@ class SyncTarget:
                 with database.transaction() as transaction:
                     transaction.execute(database.file_check)
                     taken = [mark for part in batches(same) for mark in tables.take_marks(transaction, part)]
-                    marks = [*_placed(transaction, database.declarations.get(kind), taken)]
+                    marks = [
+                        (name, mark._replace(entity=qualified(mark.entity, tenant)))
+                        for name, tenant, mark in placed_marks(transaction, database.declarations.get(kind), taken)
+                    ]
                     tables.add_marks(transaction, (mark for _, mark in marks))
             except StatementFailed as error:
                 self._skip(kind, error)
@@ -239,18 +296,6 @@ class SyncTarget:
                 for name, mark in marks:
                     placed[name].append(mark.entity)
         return placed
-
-
-def recorded_tenants(transaction: SyncTransaction) -> list[str]:
-    """Return the tenants that have been delivered to."""
-    return [each for (each,) in transaction.execute("SELECT tenant FROM ringward_tenants ORDER BY tenant")]
-
-
-def named_tenants(transaction: SyncTransaction, database: SyncDatabase) -> set[str]:
-    """Return the tenants that the tables name."""
-    rows = (source.table for each in database.declarations.values() for source in each.sources)
-    naming = {each.table.id: each for each in (own.entities[0] if own.entities else own for own in rows)}
-    return {tenant for each in naming.values() for tenant in tenants_of(transaction.connection, each)}
 
 
 def is_of_tenant(error: CallFailed) -> bool:
@@ -265,23 +310,3 @@ def split_name(name: str, *, has_tenants: bool) -> tuple[str, str]:
     kind, _, rest = name.partition(":")
     tenant, _, key = rest.partition("/")
     return tenant, f"{kind}:{key}"
-
-
-def _placed(
-    transaction: SyncTransaction, declaration: Declaration | None, marks: Collection[Mark]
-) -> Iterator[tuple[str, Mark]]:
-    """Yield the old name and the new mark for each tenant of each mark.
-
-    If an entity has left a tenant, the trigger of its own table has marked it there.
-    """
-    found: Mapping[str, str] = {}
-    everywhere: Iterable[str] = ()
-    if declaration and declaration.table and declaration.table.tenant:
-        ids = {parts_of(each.entity)[2] for each in marks}
-        found = tenants_by_id(transaction.connection, declaration.table, declaration.key, ids)
-    else:
-        everywhere = recorded_tenants(transaction)
-    for mark in marks:
-        kind, _, name = parts_of(mark.entity)
-        for tenant in [found[name]] if name in found else everywhere:
-            yield mark.entity, mark._replace(entity=qualified(f"{kind}:{name}", tenant))

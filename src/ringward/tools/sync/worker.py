@@ -1,7 +1,7 @@
 """Runs the worker: one thread for each activity, so that none of them delays a revocation.
 
-deliveries   waits for marks in the database, and delivers them
-overflow     does the same while a round of that thread takes long, as in a backlog, or for a very large group
+deliveries   waits for marks in the database, delivers them, and catches up for those that must wait
+overflow     delivers marks while a round of that thread takes long, as in a backlog, or for a very large group
 comparisons  loads and repairs, when a mark asks for it and at intervals
 audits       looks for missing triggers and for a file that no longer fits, and for deliveries that Ringward has lost
 heartbeat    renews the leases
@@ -96,9 +96,12 @@ class SyncWorker:
         self._deliver_due()
 
     def _deliver_due(self) -> None:
-        while names := self._target.due_marks(wait_s=0):
-            self._target.deliver(names)
-            if reasons := self._target.unreadable_types():
+        target = self._target
+        target.find_waiting()
+        while (names := target.due_marks(wait_s=0)) or not target.next_catch_up_s():
+            target.deliver(names)
+            target.catch_up()
+            if reasons := [*target.unreadable_types(), *target.stalled_tenants()]:
                 raise SyncFailed("; ".join(reasons))
 
     def _repeat(self, name: str, step: Callable[[], float], stop: threading.Event) -> None:
@@ -123,12 +126,13 @@ class SyncWorker:
 
     def _deliver(self) -> float:
         self._state.record_round()
-        if names := self._target.due_marks(wait_s=_WAIT_S):
-            self._round_began = time.monotonic()
-            try:
-                self._state.changes.inc(self._target.deliver(names))
-            finally:
-                self._round_began = inf
+        names = self._target.due_marks(wait_s=min(_WAIT_S, self._target.next_catch_up_s()))
+        self._round_began = time.monotonic()
+        try:
+            self._state.changes.inc(self._target.deliver(names))
+            self._state.changes.inc(self._target.catch_up())
+        finally:
+            self._round_began = inf
         return 0.0
 
     def _deliver_overflow(self) -> float:
@@ -188,6 +192,9 @@ class SyncWorker:
         self._state.status = status
         self._state.report("repairs", status.failed_repairs)
         self._state.report("types", self._target.unreadable_types())
+        self._state.report("catch-ups", self._target.stalled_tenants())
+        if status.undelivered:
+            self._target.find_waiting()
         # Counting a large backlog takes long.
         pause_s = max(_WAIT_S, min(time.monotonic() - began, AUDIT_INTERVAL_S))
         self._verify_deliveries()

@@ -60,7 +60,7 @@ class World:
     def set_stored(self, fact: Fact, value: str | None) -> None:
         subject = ("user", "ann", "") if fact[1] == "owner" else ("", "", "")
         change = Difference("document", *fact, *subject, value, None)
-        assert not [*self._stored.repair([change], reason="", not_after=lambda: 2**32)]
+        assert not [*self._stored.repair([change], reason="", not_after=lambda _: 2**32)]
 
     def change(self, fact: Fact, value: str | None, *, is_row_first: bool, gap: float) -> None:
         """Make one of the application's two writes now, and the other after a gap."""

@@ -313,8 +313,8 @@ class Reconciler:
         No key is in two batches, so the write cannot affect that read.
         """
 
-        def not_after() -> float:
-            return time.time() + self._stored.timeout_s
+        def not_after(extra_s: float) -> float:
+            return time.time() + self._stored.timeout_s + extra_s
 
         def write(part: Sequence[Difference]) -> list[tuple[Difference, str]]:
             return [*self._stored.repair(part, reason=self._options.reason, not_after=not_after)]
