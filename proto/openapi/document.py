@@ -221,7 +221,7 @@ def _answer(rpc: MethodDescriptor, comments: Mapping[str, str]) -> dict[str, Any
 def _refusals(rpc: MethodDescriptor) -> dict[str, Schema]:
     """Return the error responses of an RPC, by status."""
     left_out = set()
-    if rpc.name not in ("Apply", "ApplyParts", "Add", "Drain", "Plan", "PlanApply", "PreviewApply", "Set"):
+    if rpc.name not in ("Apply", "Add", "Drain", "Plan", "PlanApply", "PreviewApply", "Set"):
         left_out.add(409)
     if rpc.name not in _OPTIONAL_RPCS:
         left_out.add(501)

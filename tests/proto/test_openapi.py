@@ -51,7 +51,7 @@ def test_every_operation_and_every_type_is_explained() -> None:
 
 def test_every_request_has_an_example() -> None:
     with_body = [operation for operation in OPERATIONS if "requestBody" in operation]
-    assert len(with_body) == 70
+    assert len(with_body) == 71
     assert [
         op["operationId"] for op in with_body if "example" not in op["requestBody"]["content"]["application/json"]
     ] == []
