@@ -160,11 +160,11 @@ class Comparison:
         """
         return map(Difference._make, self._file.execute("SELECT * FROM found ORDER BY rowid"))
 
-    def __contains__(self, found: Difference) -> bool:
-        """Return whether this comparison has found the same row with the same wanted value."""
-        self._file.execute("CREATE INDEX IF NOT EXISTS by_row ON found (a, b, c, d, e, f)")
-        statement = "SELECT 1 FROM found WHERE (a, b, c, d, e, f) = (?, ?, ?, ?, ?, ?) AND ours IS ?"
-        return bool(self._file.execute(statement, found[:7]).fetchall())
+    def has_stored(self, entity: str) -> bool:
+        """Return whether Ringward has any of the compared rows of an entity."""
+        self._file.execute("CREATE INDEX IF NOT EXISTS by_entity ON rows (a, b) WHERE stored IS NOT NULL")
+        statement = "SELECT 1 FROM rows WHERE (a, b) = (?, ?) AND stored IS NOT NULL LIMIT 1"
+        return bool(self._file.execute(statement, entity.split(":", 1)).fetchall())
 
     def mass_deletion(self, is_exempt: Callable[[Difference], bool] = lambda _: False) -> str:
         """Describe the deletions that suggest a wrong or partial database; empty if there are none.
@@ -354,6 +354,10 @@ class StoredRows:
                     pending += halves[::-1]
                 else:
                     yield from dict.fromkeys(part, str(error)).items()
+
+    def refusals(self, found: Sequence[Difference]) -> Iterator[tuple[Difference, str]]:
+        """Yield the wanted rows that the node would refuse, each with the reason."""
+        return self.repair(found, reason="", not_after=lambda _: 0.0, is_trial=True)
 
     def _fields(self, part: Sequence[Difference]) -> encoding.Fields:
         relationships, attributes = encoding.fact_fields(

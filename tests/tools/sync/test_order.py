@@ -6,7 +6,7 @@ import pytest
 
 from ringward.sdk import rows
 from ringward.sdk.errors import CallFailed, TooLarge
-from ringward.sdk.outbox import catch_up, findings, order, reconciliation, withholding
+from ringward.sdk.outbox import catch_up, findings, order, reconciliation, tables, withholding
 from ringward.sdk.outbox.delivery import Delivery
 from ringward.sdk.outbox.leases import leased
 from ringward.sdk.rows import StoredRows
@@ -348,6 +348,40 @@ def test_also_if_a_repair_comes_before_the_worker(empty, monkeypatch, case):
     assert (wrong, allowed_by_ringward(app)) == ([], allowed_by_tables(app, is_mixed=True))
 
 
+@pytest.mark.parametrize("seed", [0, *if_extended(*range(1, 4))])
+def test_a_repair_of_unrecorded_changes_allows_only_what_was_allowed_before_or_after(empty, monkeypatch, seed):
+    random = seeded(seed)
+    set_up(app := empty, is_mixed=True)
+    set_request_size(monkeypatch, 1)
+    monkeypatch.setattr(tables, "BATCH_SIZE", 1)
+    possible, wrong = set(), []
+    after_each_request(monkeypatch, lambda: wrong.extend(allowed_by_ringward(app) - possible))
+    for _ in range(25 if seed else 5):
+        possible = allowed_by_tables(app, is_mixed=True)
+        with app.unrecorded():
+            app.commit(*(random.choice([share_change, link_change, link_change])(random) for _ in range(8)))
+        possible |= allowed_by_tables(app, is_mixed=True)
+        app.command("reconcile", "--repair", "--allow-mass-deletion")
+        assert (wrong, allowed_by_ringward(app)) == ([], allowed_by_tables(app, is_mixed=True))
+
+
+def test_the_first_load_gives_a_document_its_value_only_under_all_inherited_bans(empty, monkeypatch):
+    schema = MIXED.replace(
+        "permission view = (viewer or parent.view) not (",
+        "attribute level integer  permission view = open(level) not (",
+    )
+    existing = (
+        f"{ROWS}; ALTER TABLE documents ADD level int DEFAULT 1; INSERT INTO folder_shares VALUES (1, 'barred', 'eve')"
+    )
+    file = FILE + '  - {table: documents, rows: "document:{id}$level|{level}"}'
+    (app := empty).set_up(file, tables=TABLES + existing, schema=schema + "rule open(level integer) { level > 0 }")
+    monkeypatch.setattr(tables, "BATCH_SIZE", 1)
+    answers = set()
+    after_each_request(monkeypatch, lambda: answers.add(app.allows("eve")))
+    app.command("run", "--once")
+    assert (answers, app.allows("ann")) == ({False}, True)
+
+
 def test_a_repair_that_cannot_follow_the_recorded_changes_only_takes_access_away(empty, monkeypatch):
     set_up(app := empty, is_mixed=True)
     app.change(EVE_VIEWS_FOLDER)
@@ -505,8 +539,8 @@ def test_a_revocation_that_was_refused_with_its_whole_tenant_still_comes_first(e
     file = FILE.replace("{table: ", "{tenant: org, table: ").replace("  - table:", "  - tenant: org\n    table:")
     column = f"ADD org text NOT NULL DEFAULT '{empty.tenant}'"
     names = ("teams", "members", "folders", "documents", "folder_shares", "document_shares")
-    tables = TABLES + "".join(f"ALTER TABLE {each} {column};" for each in names)
-    (app := empty).set_up(file + "  - {table: teams, tenant: org}", tables=tables, schema=PLAIN)
+    with_tenants = TABLES + "".join(f"ALTER TABLE {each} {column};" for each in names)
+    (app := empty).set_up(file + "  - {table: teams, tenant: org}", tables=with_tenants, schema=PLAIN)
     app.change(ROWS, "INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
 
     def refusing(*_):
@@ -584,6 +618,26 @@ def test_nor_does_joining_a_team_that_is_barred(empty, barred):
     app.commit(EVE_IN_TEAM)
     deliver_only(app, "team:1")
     assert not app.allows("eve")
+
+
+@pytest.mark.usefixtures("late")
+def test_but_joining_does_not_overtake_while_the_first_grant_of_the_team_is_being_sent(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change("INSERT INTO document_shares VALUES (3, 'barred', NULL, 1)")
+    app.commit("INSERT INTO document_shares VALUES (1, 'viewer', NULL, 1)")
+    send = StoredRows._send
+
+    def after_others(*given):
+        monkeypatch.setattr(StoredRows, "_send", send)
+        app.commit("INSERT INTO folder_shares VALUES (1, 'barred', 'eve', NULL)")
+        app.commit(EVE_IN_TEAM)
+        deliver_only(app, "team:1")
+        return send(*given)
+
+    monkeypatch.setattr(catch_up, "_WAIT_FOR_LEASE_S", 0)
+    monkeypatch.setattr(StoredRows, "_send", after_others)
+    deliver_only(app, "document:1")
+    assert ("document:1#viewer@team:1#member" in app.stored(), app.allows("eve")) == (True, False)
 
 
 def test_nor_does_the_deletion_of_a_document(empty):

@@ -6,8 +6,8 @@ compared again as a delivery does it, under a lease. So a change during the run 
 An entity that differs and has no row is repaired as its deletion would have been delivered; see missing_rows.py.
 
 A repair follows the stages of order.py, each for all entities. But it revokes a grant together with the entity's new
-ones, unless it may lift a ban or changes a linked entity. If a ban is refused, it only takes access away. It writes
-mixed rows in several requests, so it first lets the outbox deliver those that have marks.
+ones, unless it may lift a ban or changes a linked entity. If a ban is refused, it only takes access away. Mixed rows
+that must change together get marks, so that a catch-up writes them.
 """
 
 from __future__ import annotations
@@ -27,10 +27,21 @@ from .catch_up import caught_up
 from .delivery import BatchResult, Delivery
 from .denials import Denials
 from .missing_rows import with_foreign_keys
-from .order import marked_entities
+from .order import DeliveryStage, marked_entities
+from .remaining_marks import in_stage
 from .resolution import resolve
 from .selections import Selection, existing, without_rows
-from .tables import MAX_EXAMPLES, Database, Progress, batches, remove_marks, save_progress, unresolved_marks
+from .tables import (
+    MAX_EXAMPLES,
+    Database,
+    Mark,
+    Progress,
+    add_marks,
+    batches,
+    remove_marks,
+    save_progress,
+    unresolved_marks,
+)
 from .wanted import FAULT
 from .watches import comparison_marks, parts_of
 
@@ -289,14 +300,31 @@ class _RepairSteps:
             self._lacking.update(result.lacking)
             yield result._replace(busy=())  # a later step reports it
 
-    def make_compared(self, only: Callable[[Difference], bool]) -> Iterator[BatchResult]:
-        """Make those of them that the comparison has seen. The steps may lack what a later change must follow."""
-        deleted = self.changes.deleted
-        return self.make(
-            lambda each: (
-                only(each) and (each.entity in deleted or each.subject in deleted or each in self.changes.candidates)
-            )
-        )
+    def try_mixed(self, mixed: Collection[str]) -> None:
+        """Find the mixed rows that Ringward would refuse."""
+        for batch in batches(each for each in self.changes.candidates if each.sets(mixed)):
+            self.rejected.update(self.changes.delivery.stored.refusals(batch))
+
+    def make_mixed(self, denials: Denials) -> Generator[BatchResult, None, bool]:
+        """Change the mixed rows in one transaction if a linked entity has one, and return whether nothing waits."""
+        changes = self.changes
+        differing = _entities_of(each for each in changes.candidates if each.is_of(denials.mixed))
+        # The rows of a new entity that is not linked count as grants.
+        entities = {each for each in differing if denials.is_linked(each) or changes.candidates.has_stored(each)}
+        entities = entities.union(changes.deleted if denials.mixed else ()).difference(changes.foreign)
+        if not any(map(denials.is_linked, entities)):
+            return True
+        # Another process may make the catch-up, and must find the refused bans too.
+        entities |= self._lacking
+        delivery = replace(changes.delivery, withholds_grants=True)
+        marks = (Mark(each, None, is_deleted=each in changes.deleted) for each in entities)
+        with delivery.database.transaction() as transaction:
+            add_marks(transaction, in_stage(marks, DeliveryStage.MIXED))
+        for result in caught_up(delivery, [BatchResult((), waiting=entities)], wait_s=_WAIT_FOR_LEASE_S):
+            yield result._replace(marked={*result.marked} - entities, refused={})  # the last step reports refusals
+            if result.waiting:
+                return False
+        return True
 
     def deliver_marked(self) -> Generator[BatchResult, None, Collection[str]]:
         """Deliver the changes that the outbox has now, in its order, and return the entities of those that remain."""
@@ -341,7 +369,7 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
             yield from () if revokes_first else steps.revoke()
             yield BatchResult(undelivered)
             return
-        yield from steps.make_compared(lambda each: each.sets(mixed))
+        steps.try_mixed(mixed)
     report.rejected_bans += [f"{each}: {why}" for each, why in rejected.items()]
     # Nothing would withhold the lifting of a doubtful ban, since its entity has no refused row.
     if rejected and not (options.allow_rejected_bans or (goes_on and not changes.doubtful_bans)):
@@ -354,14 +382,10 @@ def _repair(changes: _Changes, report: Reconciliation, options: RepairOptions) -
         if report.held_back or busy:
             yield BatchResult(busy, refused={each.entity: why for each, why in rejected.items()})
             return
-    if may_lift and not busy:
-        # Only the last step sees that an entity's new link is refused, and so keeps its old one.
-        unsure = {each.entity for each in rejected}
-        yield from steps.make_compared(lambda each: each.is_removal and each.is_of(mixed) and each.entity not in unsure)
     # A busy entity may still lack a ban, or have a grant that a lifted ban would put into effect.
     if may_lift and busy:
         yield BatchResult(busy)
-    else:
+    elif (yield from steps.make_mixed(denials)):
         yield from steps.changes.deliver()
 
 

@@ -114,7 +114,7 @@ class GuardedWrite:
         record(repair(self._admitted((each for each in parts if each[0] is DeliveryStage.RESTRICT), left)))
         mixed = [each for each in parts if each[1].is_of(self.denials.mixed)]
         if failed := self._write_mixed(self._admitted(mixed, left), repair):
-            record(repair([each for each in failed if each.wanted is not None], is_trial=True))
+            record(self.node.refusals([each for each in failed if each.wanted is not None]))
             rest = (each for each in mixed if each[1] in failed and each[1] not in left.refused)
             record(self._write_mixed(self._admitted(rest, left), repair).items())
         allowing = (each for each in parts if each[0] is DeliveryStage.ALLOW and not each[1].is_of(self.denials.mixed))
