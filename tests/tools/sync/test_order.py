@@ -10,6 +10,8 @@ from ringward.sdk.outbox import catch_up, findings, order, reconciliation, table
 from ringward.sdk.outbox.delivery import Delivery
 from ringward.sdk.outbox.leases import leased
 from ringward.sdk.rows import StoredRows
+from ringward.tools.sync import rounds
+from ringward.tools.sync.database import SyncDatabase
 from tests.support.extended import if_extended
 from tests.support.seeds import seeded
 
@@ -521,6 +523,57 @@ def test_mixed_rows_beyond_the_limit_of_the_node_wait_and_are_reported(empty, mo
         assert (app.wait(receipt), app.stored()) == ("pending", before)
         assert (app.change("DELETE FROM folder_shares"), app.allows("eve")) == ("visible", False)
     app.deliver()
+    assert app.wait(receipt) == "visible"
+
+
+def test_leaving_a_team_overtakes_later_if_a_catch_up_was_under_way_and_has_failed(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    app.change(MANY_FOLDERS, TEAM_VIEWS_FOLDER, EVE_IN_TEAM)
+    send = StoredRows._send
+
+    def refusing(self, part, *more):
+        if len(part) > 1000:
+            app.commit("DELETE FROM members")
+            deliver_only(app, "team:1")
+            raise TooLarge("raise the limit", grpc.StatusCode.RESOURCE_EXHAUSTED)
+        return send(self, part, *more)
+
+    monkeypatch.setattr(StoredRows, "_send", refusing)
+    monkeypatch.setattr(rounds, "_RETRY_TYPE_S", 0)
+    monkeypatch.setattr(rounds, "_REST_PER_ATTEMPT", 10**6)
+    app.commit(LARGE_MOVE)
+    with app.target() as target:
+        while not target.stalled_tenants():
+            target.deliver(target.due_marks(wait_s=0))
+            target.catch_up()
+        target.catch_up()
+        assert not app.allows("eve")
+        monkeypatch.setattr(StoredRows, "_send", send)
+        app.deliver()
+        target.catch_up()
+        assert target.stalled_tenants() == []
+
+
+def test_the_deletion_of_a_team_is_not_refused_while_its_ban_waits_to_be_lifted(empty):
+    set_up(app := empty, is_mixed=True)
+    app.change(EVE_IN_TEAM, "INSERT INTO folder_shares VALUES (1, 'barred', NULL, 1)")
+    receipt = app.commit("DELETE FROM folder_shares", "DELETE FROM members", "DELETE FROM teams WHERE id = 1")
+    deliver_only(app, "folder:1")
+    app.commit("INSERT INTO folder_shares VALUES (1, 'barred', 'ann', NULL)")
+    deliver_only(app, "folder:1", "team:1")
+    assert app.status()["refused"] == []
+    app.deliver()
+    assert app.wait(receipt) == "visible"
+
+
+def test_a_catch_up_waits_for_the_lease_of_an_entity_whose_grant_is_next(empty, monkeypatch):
+    set_up(app := empty, is_mixed=False)
+    receipt = app.commit(EVE_IN_TEAM, "DELETE FROM documents WHERE id = 3")
+    deliver_only(app, "team:1")
+    with app.target() as target, leased(target.database, ["team:1"], timeout_s=60) as lease:
+        monkeypatch.setattr(SyncDatabase, "sleep", lambda *_: lease.finish((), ()))
+        target.find_waiting()
+        target.catch_up()
     assert app.wait(receipt) == "visible"
 
 

@@ -136,3 +136,8 @@ def test_a_dropped_tenant_column_asks_for_a_comparison_and_fails_no_write(app):
 
 def test_tenants_cannot_be_switched_off_under_undelivered_changes(app):
     assert "uninstall" in app.install(FILE, code=2)
+
+
+def test_a_change_that_names_no_tenant_yet_is_no_drift(app):
+    app.commit(share("bob"))
+    assert "0 missing" in app.command("reconcile", code=None)

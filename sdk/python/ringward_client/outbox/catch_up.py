@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from ..rows import CHANGES_PER_CALL, Difference
 from .delivery import BatchResult, Delivery
@@ -23,7 +23,17 @@ from .groups import restricting_changes
 from .leases import GATE, Lease
 from .order import DeliveryStage, Order, blocking_marks, read_order
 from .remaining_marks import marks_for
-from .tables import BATCH_SIZE, Transaction, batches, marks_of, marks_where, of_types, qualified, undelivered_marks
+from .tables import (
+    BATCH_SIZE,
+    Mark,
+    Transaction,
+    batches,
+    marks_of,
+    marks_where,
+    of_types,
+    qualified,
+    undelivered_marks,
+)
 from .watches import parts_of
 
 _MAX_NEW_MARKS = 10 * BATCH_SIZE  # of a larger backlog, ordinary deliveries write the revocations sooner
@@ -71,7 +81,10 @@ def catch_up(delivery: Delivery, first: Collection[str] = (), *, is_brief: bool 
         if not gate.entities:
             return _NOT_NOW
         # Their revocations would wait while a large backlog is read.
-        own.take(() if is_large else [*batch, *(each for each in new if not parts_of(each)[1])])
+        if not is_large:
+            # An entity that keeps changing is often leased, and its grants would never get their turn.
+            own.take(batch, wait_s=_WAIT_FOR_LEASE_S)
+            own.take([each for each in new if not parts_of(each)[1]])
         return _deliver_with_others(delivery, gate, own, denials)
 
 
@@ -132,6 +145,18 @@ def overtake(delivery: Delivery, changes: Collection[Difference]) -> None:
         )
 
 
+def overtake_newest(delivery: Delivery) -> bool:
+    """Let the newest mixed changes overtake, in case they could not when they arrived. Return whether any wait."""
+    database = delivery.database
+    with database.transaction(is_snapshot=True) as transaction:
+        marks = _marks_in(delivery, transaction, DeliveryStage.MIXED, limit=BATCH_SIZE // 2, direction="DESC")
+        rows = read_tables(database, transaction, marks)
+    denials = Denials(delivery.stored, delivery.definitions)
+    read = delivery.compare(rows, denials)
+    overtake(delivery, restricting_changes(read.differences, delivery.stored, denials, gone=read.gone))
+    return bool(marks)
+
+
 def _deliver_with_others(delivery: Delivery, gate: Lease, own: Lease, denials: Denials) -> BatchResult:
     with delivery.database.transaction(is_snapshot=True) as transaction:
         *others, own_rows = _read_blocking(delivery, transaction, denials, own.entities)
@@ -182,10 +207,16 @@ def _read_blocking(
 
 def _entities_in(delivery: Delivery, transaction: Transaction, stage: DeliveryStage, *, limit: int) -> list[str]:
     """Return the entity of each of the oldest marks in a stage."""
+    return [each.entity for each in _marks_in(delivery, transaction, stage, limit=limit, direction="ASC").values()]
+
+
+def _marks_in(
+    delivery: Delivery, transaction: Transaction, stage: DeliveryStage, *, limit: int, direction: str
+) -> Mapping[int, Mark]:
     of_kinds, patterns = of_types(transaction, delivery.database.declarations)
     # This form asks for the index of the stages.
-    condition = f"due_at BETWEEN -{stage} AND -{stage} AND {of_kinds} ORDER BY due_at, changed_at LIMIT {limit}"
-    return [each.entity for each in marks_where(transaction, condition, patterns).values()]
+    in_order = f"ORDER BY due_at {direction}, changed_at {direction} LIMIT {limit}"
+    return marks_where(transaction, f"due_at BETWEEN -{stage} AND -{stage} AND {of_kinds} {in_order}", patterns)
 
 
 def _has_new_marks(transaction: Transaction, count: int) -> bool:

@@ -170,6 +170,10 @@ class Delivery:
                     order = read_order(self.database, transaction, lease.entities, left, is_loaded=self.is_loaded)
                 unmarked = [Mark(each, None) for each in lease.entities if compares_all]
                 rows = read_tables(self.database, transaction, marks, unmarked)
+                # A mark that names no tenant yet accounts for a difference too.
+                unplaced = tables.undelivered_marks(
+                    transaction, lease.entities if unmarked and transaction.tenant else ()
+                )
             denials = Denials(self.stored, self.definitions)
             # A repair looks for missing rows itself.
             read = self.compare(rows, denials, finds_missing_rows=not (is_dry or compares_all))
@@ -183,10 +187,13 @@ class Delivery:
                 changes = [(read.owner_of(each), each) for each in read.differences]
                 admits = order.admits(changes, denials, emptied=read.emptied) if self.withholds_grants else None
                 result = self.complete([lease], read, denials, order, admits, reason=reason)
-        if order.is_late and result.waiting:
-            urgent = restricting_changes(result.urgent, self.stored, denials, gone=read.gone)
-            return result._replace(busy=busy, waiting={*result.waiting, *order.behind}, urgent=urgent)
-        return result._replace(busy=busy, waiting={*result.waiting, *order.behind}, urgent=())
+        may_overtake = order.is_late and result.urgent
+        return result._replace(
+            busy=busy,
+            marked={*result.marked, *(each.entity for each in unplaced)},
+            waiting={*result.waiting, *order.behind},
+            urgent=restricting_changes(result.urgent, self.stored, denials, gone=read.gone) if may_overtake else (),
+        )
 
     def compare(self, rows: ApplicationRows, denials: Denials, *, finds_missing_rows: bool = True) -> Findings:
         """Read leased entities in Ringward, after they have been read in the application."""
@@ -315,6 +322,7 @@ class Delivery:
                 self.database,
                 denials,
                 read.entities,
+                read.marks.values(),
                 read.differences,
                 may_have_refusals=order.has_refusals,
                 gone=read.gone,

@@ -47,6 +47,7 @@ class Links:
 
     Attributes:
         leased: The entities of the delivery.
+        marks: Those that it has read.
         found: Its differences.
         may_have_refusals: Whether the outbox may have a refused mark.
         gone: The entities that count as deleted.
@@ -57,6 +58,7 @@ class Links:
     database: Database
     denials: Denials
     leased: Collection[str]
+    marks: Collection[Mark]
     found: Sequence[Difference]
     may_have_refusals: bool
     gone: Collection[str]
@@ -98,7 +100,8 @@ class Links:
         links = [row for row in self.to_gone if subject_of(row) in missing and self.denials.is_link(row)]
         # order.py has the bans wait for the links that are about to go.
         leaving = {each[:6] for each in removals if each.entity not in keeping}
-        coming = {each.entity for each in self._marks_of({*map(entity_of, links)}) if not each.error}
+        unread = {*self._marks_of({*map(entity_of, links)})}.difference(self.marks)
+        coming = {each.entity for each in unread if not each.error}
         if stuck := self._unwanted([row for row in links if row[:6] not in leaving and entity_of(row) not in coming]):
             # Another delivery may have removed these links, and then its marks, since they were read.
             stuck &= {*self.read_to_gone()}
@@ -117,7 +120,7 @@ class Links:
 
     @cached_property
     def _refused_ancestors(self) -> list[Mark]:
-        return [each for each in self._marks_of({*self._targets}) if each.error.endswith(LACKS_BAN)]
+        return [each for each in self._marks_of(self._targets.keys() - self.leased) if each.error.endswith(LACKS_BAN)]
 
     @cached_property
     def _targets(self) -> Mapping[str, set[str]]:
@@ -146,11 +149,10 @@ class Links:
         return found
 
     def _marks_of(self, entities: set[str]) -> list[Mark]:
-        """Return the marks of those of the entities that are not part of this delivery."""
-        if not (others := entities.difference(self.leased)):
+        if not entities:
             return []
         with self.database.transaction(is_snapshot=True) as transaction:
-            return undelivered_marks(transaction, others)
+            return undelivered_marks(transaction, entities)
 
     def _unwanted(self, links: Collection[Row]) -> set[Row]:
         """Return those of the links that the tables of this database should produce, and don't."""

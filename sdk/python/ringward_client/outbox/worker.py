@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 
 from ..errors import CallFailed, TooLarge
 from . import tables
-from .catch_up import catch_up, overtake
+from .catch_up import catch_up, overtake, overtake_newest
 from .delivery import BatchResult, Delivery
 from .journal import verify_next_entries
 from .leases import GATE
@@ -42,6 +42,8 @@ def deliver_due(delivery: Delivery, *, catches_up: bool = True) -> int:
         count += _delivered(caught)
         if not (_verify_deliveries(delivery) or due or caught.marked):
             break
+    if not catches_up:
+        overtake_newest(delivery)
     if failures:
         raise next(iter(failures.values()))
     return count

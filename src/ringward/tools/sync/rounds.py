@@ -18,7 +18,7 @@ from ringward.model.errors import InvalidRequest
 from ringward.sdk.declarations import members_of
 from ringward.sdk.errors import CallFailed
 from ringward.sdk.outbox import tables
-from ringward.sdk.outbox.catch_up import catch_up, overtake
+from ringward.sdk.outbox.catch_up import BACKLOG, catch_up, overtake, overtake_newest
 from ringward.sdk.outbox.denials import members_in
 from ringward.sdk.outbox.leases import Heartbeat
 from ringward.sdk.outbox.order import OF_WHOLE_TENANT
@@ -68,9 +68,10 @@ class SyncTarget:
     # The types whose tables could not be read, each with the time and the reason.
     _unreadable: dict[str, tuple[float, str]] = field(default_factory=dict)
     _definitions: dict[str, tuple[float, Collection[Any]]] = field(default_factory=dict)
-    # The tenants that may have waiting changes, each with the time of its next catch-up, and why the last one failed.
+    # The tenants that may have waiting changes, each with the time at which to look again.
     _behind: dict[str, float] = field(default_factory=dict)
-    _stalled: dict[str, str] = field(default_factory=dict)
+    # Those whose last catch-up has failed, each with the time of the next one and the reason.
+    _stalled: dict[str, tuple[float, str]] = field(default_factory=dict)
     _loaded_stamp: str | None = None
     _recorded: set[str] = field(default_factory=set)
 
@@ -86,7 +87,7 @@ class SyncTarget:
 
     def stalled_tenants(self) -> list[str]:
         """Return why the waiting changes of some tenants are not delivered."""
-        return [*self._stalled.copy().values()]
+        return [reason for _, reason in self._stalled.copy().values()]
 
     def find_waiting(self) -> None:
         """Note the tenants with waiting changes, which another worker may have left."""
@@ -162,19 +163,28 @@ class SyncTarget:
         # Remove the tenant first, since another thread may add it meanwhile.
         del self._behind[tenant]
         pause_s: float | None = _RETRY_TYPE_S
+        rests_until, _ = self._stalled.get(tenant, (0.0, ""))
         try:
-            result = catch_up(self._informed(tenant))
-            pause_s = None if result is None else 0.0 if result.marked else _RETRY_CATCH_UP_S
+            delivery = self._informed(tenant)
+            if began < rests_until and overtake_newest(delivery):
+                return 0
+            result = catch_up(delivery)
+            if result is BACKLOG:
+                overtake_newest(delivery)
+            else:
+                pause_s = None if result is None else 0.0 if result.marked else _RETRY_CATCH_UP_S
         except (CallFailed, StatementFailed) as error:
             if not (is_of_tenant(error) if isinstance(error, CallFailed) else error.sqlstate != OTHER_FILE):
                 raise
-            pause_s = max(_RETRY_TYPE_S, _REST_PER_ATTEMPT * (time.monotonic() - began))
-            self._stalled[tenant] = f"{tenant}{tenant and ': '}grants and mixed rows are not delivered: {error}"
+            now = time.monotonic()
+            reason = f"{tenant}{tenant and ': '}grants and mixed rows are not delivered: {error}"
+            self._stalled[tenant] = max(rests_until, now + _REST_PER_ATTEMPT * (now - began)), reason
             return 0
         finally:
             if pause_s is not None:
                 self._behind[tenant] = time.monotonic() + pause_s
-        self._stalled.pop(tenant, None)
+        if result is None or result.marked:
+            self._stalled.pop(tenant, None)
         return len(result.differences) if result else 0
 
     def _informed(self, tenant: str) -> SyncDelivery:
