@@ -367,6 +367,22 @@ def test_a_repair_of_unrecorded_changes_allows_only_what_was_allowed_before_or_a
         assert (wrong, allowed_by_ringward(app)) == ([], allowed_by_tables(app, is_mixed=True))
 
 
+def test_a_change_that_is_recorded_during_a_repair_is_no_drift(empty, monkeypatch):
+    set_up(app := empty, is_mixed=True)
+    with app.unrecorded():
+        app.commit(EVE_IN_TEAM)
+    caught_up = reconciliation.caught_up
+
+    def after_a_commit(delivery, results, **more):
+        if isinstance(results, list):
+            app.commit("INSERT INTO members VALUES (1, 'ann')")
+        return caught_up(delivery, results, **more)
+
+    monkeypatch.setattr(reconciliation, "caught_up", after_a_commit)
+    assert "repaired 1 missing" in app.command("reconcile", "--repair")
+    assert {"team:1#member@user:ann", "team:1#member@user:eve"} <= app.stored()
+
+
 def test_the_first_load_gives_a_document_its_value_only_under_all_inherited_bans(empty, monkeypatch):
     schema = MIXED.replace(
         "permission view = (viewer or parent.view) not (",

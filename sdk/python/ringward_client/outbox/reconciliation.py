@@ -314,14 +314,17 @@ class _RepairSteps:
         entities = entities.union(changes.deleted if denials.mixed else ()).difference(changes.foreign)
         if not any(map(denials.is_linked, entities)):
             return True
+        delivery = replace(changes.delivery, withholds_grants=True)
+        again = [*delivery.deliver_waiting(entities, wait_s=_WAIT_FOR_LEASE_S, compares_all=True, is_dry=True)]
+        drift = {each for result in again for each in result.unmarked_differences()}
         # Another process may make the catch-up, and must find the refused bans too.
         entities |= self._lacking
-        delivery = replace(changes.delivery, withholds_grants=True)
         marks = (Mark(each, None, is_deleted=each in changes.deleted) for each in entities)
         with delivery.database.transaction() as transaction:
             add_marks(transaction, in_stage(marks, DeliveryStage.MIXED))
         for result in caught_up(delivery, [BatchResult((), waiting=entities)], wait_s=_WAIT_FOR_LEASE_S):
-            yield result._replace(marked={*result.marked} - entities, refused={})  # the last step reports refusals
+            # The last step reports the refusals.
+            yield BatchResult((), differences=[*filter(drift.__contains__, result.differences)], waiting=result.waiting)
             if result.waiting:
                 return False
         return True
