@@ -7,9 +7,10 @@ import pytest
 
 from ringward.api.limits import request_memory
 from ringward.node.node import open_node
-from ringward.node.settings import NodeSettings
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse, ChangePart
 from tests.support.client import TENANT, Client, explanation, tuple_message
+
+pytestmark = pytest.mark.both_transports
 
 SCHEMA = "entity user {}  entity shed { relation opener @user  permission open = opener }"
 OLD = "shed:old#opener@user:zoe"
@@ -30,9 +31,8 @@ def sheds(first, count):
 
 
 @asynccontextmanager
-async def node():
+async def node(settings):
     """Yields a function that sends parts, and one that says whether Zoe opens some sheds."""
-    settings = NodeSettings(host="127.0.0.1", grpc_port=0, grace_s=0.1)
     async with open_node(settings) as opened, grpc.aio.insecure_channel(opened.grpc_address) as channel:
         client = Client(channel)
         await client.write_schema(SCHEMA)
@@ -46,8 +46,8 @@ async def node():
         yield send, opens
 
 
-async def test_the_parts_may_have_more_rows_than_one_write():
-    async with node() as (send, opens):
+async def test_the_parts_may_have_more_rows_than_one_write(node_settings):
+    async with node(node_settings) as (send, opens):
         parts = [part(*sheds(0, 1001)), part(), part(*sheds(1001, 500), deletes=[OLD, *sheds(0, 1)], has_more=False)]
         response = await send(iter(parts))
         assert (response.deleted, await opens("old", 0, 1500)) == (1, [False, True, True])
@@ -68,18 +68,18 @@ FIRST = part(*sheds(0, 1), deletes=[OLD])
         ([FIRST, *[part(*sheds(1, 50))] * 9, part(has_more=False)], "RESOURCE_EXHAUSTED", "max_request_memory"),
     ],
 )
-async def test_a_faulty_change_writes_nothing(monkeypatch, parts, code, words):
+async def test_a_faulty_change_writes_nothing(monkeypatch, node_settings, parts, code, words):
     monkeypatch.setattr(request_memory, "_MIN_STREAMED_BYTES", 5000)
     monkeypatch.setattr(request_memory, "_EXPANSION", 2**20)
-    async with node() as (send, opens):
+    async with node(node_settings) as (send, opens):
         with pytest.raises(grpc.aio.AioRpcError) as refusal:
             await send(iter(parts))
         assert (refusal.value.code().name, words in explanation(refusal.value)) == (code, True)
         assert await opens("old", 0) == [True, False]
 
 
-async def test_neither_does_a_cancelled_one():
-    async with node() as (send, opens):
+async def test_neither_does_a_cancelled_one(node_settings):
+    async with node(node_settings) as (send, opens):
         call = send()
         await call.write(FIRST)
         assert await opens("old", 0) == [True, False]

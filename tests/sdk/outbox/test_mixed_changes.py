@@ -2,10 +2,12 @@
 
 import pytest
 import sqlalchemy as sa
+from sqlalchemy.ext.asyncio import create_async_engine
 
 from ringward_client.outbox import catch_up, tables
+from ringward_client.sqlalchemy import AsyncOutbox
 from tests.sdk.drive import SCHEMA, stored
-from tests.sdk.drive.tables import Base
+from tests.sdk.drive.tables import Base, Folder
 from tests.sdk.outboxes import engine, stack, start
 from tests.support.extended import if_extended
 from tests.support.seeds import seeded
@@ -99,3 +101,21 @@ def test_whatever_was_delivered_in_part_the_worker_delivers_the_rest(outbox, com
             outbox._delivery.deliver_batch({*random.sample(entities, random.choice([1, 4, 20]))})
         outbox.deliver()
         assert (outbox.status().undelivered, outbox.reconcile().differences) == (0, 0)
+
+
+@pytest.mark.slow
+async def test_an_async_outbox_sends_a_large_transaction_in_parts(
+    application_uri, ringward_async_client, ringward_client
+):
+    uri = application_uri.replace("+psycopg", "+asyncpg").replace("sqlite:", "sqlite+aiosqlite:")
+    engine = create_async_engine(uri, pool_size=1, max_overflow=0)
+    outbox = AsyncOutbox(ringward_async_client, engine, Base)
+    try:
+        async with engine.begin() as connection:
+            await connection.run_sync(Base.metadata.create_all)
+            await connection.execute(sa.insert(Folder), [{"id": key, "owner": "ann"} for key in range(1200)])
+        assert await outbox.deliver() == 1200
+    finally:
+        outbox.close()
+        await engine.dispose()
+    assert len(stored(ringward_client)) == 1200
