@@ -29,20 +29,22 @@ class ApplyRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., schema_version: _Optional[str] = ..., preconditions: _Optional[_Iterable[_Union[Precondition, _Mapping[str, object]]]] = ..., deletes: _Optional[_Iterable[_Union[DataFilter, _Mapping[str, object]]]] = ..., relationships: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[_base_pb2.Attribute, _Mapping[str, object]]]] = ..., not_after: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ...) -> None: ...
 
 class ChangePart(_message.Message):
-    __slots__ = ("tenant_id", "deletes", "relationships", "attributes", "not_after", "has_more")
+    __slots__ = ("tenant_id", "deletes", "relationships", "attributes", "not_after", "has_more", "additions")
     TENANT_ID_FIELD_NUMBER: _ClassVar[int]
     DELETES_FIELD_NUMBER: _ClassVar[int]
     RELATIONSHIPS_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
     NOT_AFTER_FIELD_NUMBER: _ClassVar[int]
     HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    ADDITIONS_FIELD_NUMBER: _ClassVar[int]
     tenant_id: str
     deletes: _containers.RepeatedCompositeFieldContainer[DataFilter]
     relationships: _containers.RepeatedCompositeFieldContainer[RelationshipWrite]
     attributes: _containers.RepeatedCompositeFieldContainer[_base_pb2.Attribute]
     not_after: _timestamp_pb2.Timestamp
     has_more: bool
-    def __init__(self, tenant_id: _Optional[str] = ..., deletes: _Optional[_Iterable[_Union[DataFilter, _Mapping[str, object]]]] = ..., relationships: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[_base_pb2.Attribute, _Mapping[str, object]]]] = ..., not_after: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., has_more: _Optional[bool] = ...) -> None: ...
+    additions: _containers.RepeatedCompositeFieldContainer[RelationshipWrite]
+    def __init__(self, tenant_id: _Optional[str] = ..., deletes: _Optional[_Iterable[_Union[DataFilter, _Mapping[str, object]]]] = ..., relationships: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ..., attributes: _Optional[_Iterable[_Union[_base_pb2.Attribute, _Mapping[str, object]]]] = ..., not_after: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping[str, object]]] = ..., has_more: _Optional[bool] = ..., additions: _Optional[_Iterable[_Union[RelationshipWrite, _Mapping[str, object]]]] = ...) -> None: ...
 
 class AddRequest(_message.Message):
     __slots__ = ("tenant_id", "schema_version", "relationships", "attributes")

@@ -12,7 +12,8 @@ attributes. The *outbox* copies their changes to Ringward. A *list filter* is an
     running them      steps.py (retries and paging), connection.py (gRPC channels), tokens.py (bearer tokens),
                       idle_timer.py (silent streams)
     tracing           instrumented.py (streams under OpenTelemetry's instrumentation)
-    the wire          contract.py (message classes), encoding.py (values to messages and back)
+    the wire          contract.py (message classes), encoding.py (values to messages and back),
+                      change_parts.py (a large transaction)
     declared models   declarations.py, outbox/ (delivers their changes), rows.py (compares)
     list filters      conditions.py, keys.py (ids to column values)
     Django            django/, and the application: apps.py, models.py, migrations/, management/

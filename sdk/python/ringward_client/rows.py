@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from importlib import import_module
 from itertools import groupby
 from math import inf, isinf
@@ -17,6 +18,7 @@ from uuid import uuid4
 import grpc
 
 from . import encoding
+from .change_parts import APPLY_PARTS, change_parts, extra_time_s
 from .contract import message
 from .errors import CallFailed, TooLarge
 from .operations import Scope, new_call, read_policy, write_policy
@@ -36,8 +38,6 @@ CHANGES_PER_CALL = 1000
 
 _APPLY = "/ringward.v1.Changes/Apply"
 _PAGE_SIZE = 10_000
-_MAX_PART_BYTES = 4_000_000  # a node takes messages of 4 MiB
-_SLOWEST_ROWS_PER_S = 1000  # in a large transaction
 
 # The limits of ``Comparison.mass_deletion``.
 _MAX_DELETED_PERCENT = 40  # below half: repairing from the larger of two even shards deletes slightly less than half
@@ -371,20 +371,9 @@ class StoredRows:
 
     def _in_parts(self, changes: Sequence[Difference]) -> Any:
         """Return a call that writes any number of rows, or raise ValueError if one is too large for a message."""
-        messages = []
-        pending = [*_parts(changes, CHANGES_PER_CALL, "rows")]
-        while pending:
-            part = pending.pop()
-            each = message("ringward.v1.ChangePart")(tenant_id=self._scope.tenant, has_more=True, **self._fields(part))
-            if each.ByteSize() <= _MAX_PART_BYTES:
-                messages.append(each)
-            elif len(part) > 1:
-                pending += _parts(part, len(part) // 2, "rows")
-            else:
-                raise ValueError(f"{part[0].entity}${part[0].name} has over {_MAX_PART_BYTES} bytes")
-        messages[-1].has_more = False
-        first, *further = messages
-        return self._apply(())._replace(method=_APPLY + "Parts", request=first, further=further)
+        new_part = partial(message("ringward.v1.ChangePart"), tenant_id=self._scope.tenant)
+        first, *further = change_parts(changes, lambda part: new_part(**self._fields(part)))
+        return self._apply(())._replace(method=APPLY_PARTS, request=first, further=further)
 
     def _try(self, part: Sequence[Difference]) -> None:
         """Send a write with a precondition that cannot hold, which the node tests only after it has validated it."""
@@ -396,7 +385,7 @@ class StoredRows:
                 raise
 
     def _send(self, part: Sequence[Difference], call: Any, not_after: Callable[[float], float]) -> str:
-        extra_s = max(len(part) - CHANGES_PER_CALL, 0) / _SLOWEST_ROWS_PER_S
+        extra_s = extra_time_s(len(part))
         call = call._replace(timeout_s=self.timeout_s + extra_s)
         call.request.not_after.seconds, call.request.not_after.nanos = divmod(int(not_after(extra_s) * 1e9), 10**9)
         try:

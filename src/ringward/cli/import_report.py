@@ -12,7 +12,7 @@ from ringward.cli.terminal import say, warn
 from ringward.tools.documents.documents import UnusableFile
 from ringward.tools.documents.text_file import TextFile, is_stream
 from ringward.tools.transfer.backup.export_file import ExportFile
-from ringward.tools.transfer.bans_first import StagedImport
+from ringward.tools.transfer.bans.bans_first import StagedImport
 from ringward.tools.transfer.file_source import FileSource
 from ringward.tools.transfer.files.reading import FileOptions, InputShape
 from ringward.tools.transfer.import_log import ImportLog

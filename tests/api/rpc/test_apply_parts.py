@@ -53,6 +53,13 @@ async def test_the_parts_may_have_more_rows_than_one_write(node_settings):
         assert (response.deleted, await opens("old", 0, 1500)) == (1, [False, True, True])
 
 
+async def test_an_addition_shortens_no_period(node_settings):
+    async with node(node_settings) as (send, opens):
+        later = {"tuple": tuple_message(OLD), "starts_at": {"seconds": 4_000_000_000}}
+        await send(iter([part(*sheds(0, 1)), part(additions=[later], has_more=False)]))
+        assert await opens("old", 0) == [True, True]
+
+
 FIRST = part(*sheds(0, 1), deletes=[OLD])
 
 

@@ -31,6 +31,8 @@ def test_of_very_many_differences_a_part_is_listed() -> None:
     found = compare(lambda: many, list)
     assert 25_000 < len(found.missing) < 100_000
     assert not found.is_complete
+    found = compare(lambda: many, list, finds_all=True)
+    assert (len(found.missing), found.is_complete) == (len(many), True)
 
 
 def test_nan_compares_equal_to_itself() -> None:

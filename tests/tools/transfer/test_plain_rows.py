@@ -22,16 +22,17 @@ from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import parse_item
 from ringward.tools.documents.documents import UnusableFile
 from ringward.tools.documents.text_file import TextFile
-from ringward.tools.transfer import bans_first, importing
+from ringward.tools.transfer import importing
 from ringward.tools.transfer.backup.export_file import ExportFile, write_export
 from ringward.tools.transfer.backup.state import TenantState
-from ringward.tools.transfer.bans_first import StagedImport
+from ringward.tools.transfer.bans import bans_first
+from ringward.tools.transfer.bans.bans_first import StagedImport
+from ringward.tools.transfer.bans.write_order import WriteOrder
 from ringward.tools.transfer.files.reading import FileOptions, RowFilter
 from ringward.tools.transfer.import_log import ImportLog
 from ringward.tools.transfer.journal import BatchJournal
 from ringward.tools.transfer.opening import open_source
 from ringward.tools.transfer.source import RowRules
-from ringward.tools.transfer.write_order import WriteOrder
 from ringward.tools.transfer.writing import BatchOutcome
 from tests.tools.transfer.failovers import WRITE
 from tests.tools.transfer.input_files import empty, stored
@@ -171,7 +172,7 @@ def outcome(file, form, node, *, schema, size, in_blocks, folder):
             rows = Mock(["rows", "columns"], rows=rows.rows, columns=()) if rows is source and not in_blocks else rows
             importing.import_rows(rows, rules, node, log, calls=1, on_progress=Mock(), journal=journal, part=part)
 
-        stages = StagedImport(WriteOrder(schema), rules, after=0, stops_at_rejected_ban=False)
+        stages = StagedImport(WriteOrder(schema), rules, None, after=0, stops_at_rejected_ban=False)
         try:
             stages.write_bans(source, run)
             stages.write_grants(source, run, log)

@@ -36,10 +36,11 @@ def begin(ringward, tmp_path, monkeypatch):
     monkeypatch.setattr(importing, "BATCH_SIZE", 1)
     ringward("schema", "write", "-", stdin=SCHEMA)
 
-    def begin(*rows):
+    def begin(*rows, mixed=0):
+        """Two or more ``mixed`` rows are no batches."""
         file = tmp_path / "rows.txt"
         file.write_text("\n".join([*rows, "doc:2#viewer@user:ben", GRANT]))
-        with interrupted(after=len(rows) + 1):
+        with interrupted(after=len(rows) - mixed + 1):
             ringward("import", str(file), "--calls", "1", code=130)
         return "import", str(file)
 
@@ -91,7 +92,7 @@ def test_both_answers_together_are_refused(ringward, begin):
 def test_deleted_rows_that_deny_nothing_stay_deleted(ringward, begin):
     harmless = ["doc:3#viewer@user:ann", "doc:1$public|boolean:true", "doc:1$title|string:a", "doc:1$level|integer:0"]
     kept = [BAN, "doc:2#blocked@user:ann from 2100-01-01T00:00:00Z", "doc:1$locked|boolean:true"]
-    resume = begin("doc:1$level|integer:5", *kept, *harmless)
+    resume = begin("doc:1$level|integer:5", *kept, *harmless, mixed=2)
     for row in harmless:
         delete(ringward, row)
     assert "were changed" not in ringward(*resume).stderr

@@ -43,7 +43,7 @@ from ringward.convert import (
 )
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.errors import DeadlineExceeded, ErrorCode, InvalidRequest, NotFound
-from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.periods import ALWAYS
 from ringward.model.snapshot import Snapshot, encode_snap_token
 from ringward.model.tuples import RelationTuple, plain_tuple
 from ringward.model.turns import in_slices
@@ -71,6 +71,7 @@ from ringward.proto.ringward.v1.changes_pb2 import (
     ChangePart,
     DeleteRequest,
     ImportRelationshipsRequest,
+    RelationshipWrite,
 )
 from ringward.storage.atomic import size_of
 from ringward.storage.base import AtomicChange, Bundle, Changeset, Storage
@@ -90,7 +91,7 @@ class DataService:
         max_data_per_write: The limit on the tuples and attributes of one write together.
     """
 
-    def __init__(self, storage: Storage, invoker: Invoker, max_data_per_write: float) -> None:
+    def __init__(self, storage: Storage, invoker: Invoker, max_data_per_write: int) -> None:
         self._storage = storage
         self._invoker = invoker
         self._max_data_per_write = max_data_per_write
@@ -191,19 +192,35 @@ class DataService:
         Raises FailedPrecondition, as ``filter_from_proto`` and ``admit_filter`` for a filter, and otherwise as
         ``write`` and ``delete``. Filters count against max_data_per_write, too.
         """
-        return await self._atomic(request, partial(self._apply, not_after=_not_after_of(request)))
+        not_after = _not_after_of(request)
+        change = await self._limited_change(request)
+        finish = partial(self._apply, not_after=not_after)
+        return await self._atomic(
+            request.tenant_id, change, finish, version=request.schema_version, not_after=not_after
+        )
 
     async def apply_parts(self, request: ChangePart) -> ApplyResponse:
         """Apply the merged parts of a change as ``apply`` does, however many rows they have."""
         if request.has_more:
             raise InvalidRequest("the last part of the change is missing; nothing was written", ErrorCode.VALIDATION)
-        whole = ApplyRequest(**{field.name: value for field, value in request.ListFields()})
-        return await DataService(self._storage, self._invoker, inf).apply(whole)
+        not_after = _not_after_of(request)
+        deletes = await _converted(request.deletes, filter_from_proto)
+        writes = await _changeset_of(request.attributes, written=request.relationships, added=request.additions)
+        change = AtomicChange(deletes=deletes, writes=[writes])
+        finish = partial(self._apply, not_after=not_after)
+        return await self._atomic(request.tenant_id, change, finish, not_after=not_after)
 
     async def dry_run(self, request: ApplyRequest | DeleteRequest) -> DryRun:
         """Return the change that ``apply`` or ``delete_matching`` would make now, or raise as they would."""
         if isinstance(request, ApplyRequest):
-            return await self._atomic(request, self._dry_run)
+            change = await self._limited_change(request)
+            return await self._atomic(
+                request.tenant_id,
+                change,
+                self._dry_run,
+                version=request.schema_version,
+                not_after=_not_after_of(request),
+            )
         return await self._delete(request.tenant_id, filters_to_delete(request), self._dry_run)
 
     async def add(self, request: AddRequest) -> ApplyResponse:
@@ -211,10 +228,7 @@ class DataService:
 
         Raises as ``write`` and ``schedule.with_additions``.
         """
-        changes, relationships = await self._timed_changeset(request)
-        # Without times a plain write does the same.
-        if any(each.period != ALWAYS for each in relationships):
-            changes = replace(changes, additions=relationships)
+        changes = await _changeset_of(request.attributes, added=request.relationships)
         self._ensure_within_limit(len(request.relationships) + len(changes.attributes_written))
         commit = partial(self._apply, change=AtomicChange(writes=[changes]))
         return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
@@ -222,7 +236,7 @@ class DataService:
     async def import_relationships(self, request: ImportRelationshipsRequest) -> ApplyResponse:
         """Write tuples that are given in their text form, otherwise as ``write``."""
         self._ensure_within_limit(len(request.relationships), "relationships")
-        changes = await self._changeset(await _converted(request.relationships, _tuple_from_text), ())
+        changes = await _changeset(await _converted(request.relationships, _tuple_from_text), ())
         commit = partial(self._apply, change=AtomicChange(writes=[changes]))
         return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
 
@@ -230,21 +244,24 @@ class DataService:
         """Delete by filters of any breadth, in one transaction. Raises as ``delete``."""
         return await self._delete(request.tenant_id, filters_to_delete(request), self._apply)
 
-    async def _atomic[T](self, request: ApplyRequest, finish: _Finish[T]) -> T:
+    async def _limited_change(self, request: ApplyRequest) -> AtomicChange:
         preconditions = [precondition_from_proto(message) for message in request.preconditions]
         deletes = await _converted(request.deletes, filter_from_proto)
-        writes, relationships = await self._timed_changeset(request)
-        writes = replace(writes, periods=periods_of(relationships))
+        writes = await _changeset_of(request.attributes, written=request.relationships)
         change = AtomicChange(preconditions, deletes, [writes])
-        filters = [*(precondition.where for precondition in change.preconditions), *change.deletes]
-        written = len(writes.tuples_written) + len(writes.attributes_written)
-        self._ensure_within_limit(written + sum(map(size_of, filters)), "tuples, attributes and ids of filters")
-        not_after = _not_after_of(request)
-        ending = [each.key for each in relationships if each.period.ends_at is not None]
+        size = len(writes.tuples_written) + len(writes.attributes_written) + sum(map(size_of, _filters_of(change)))
+        self._ensure_within_limit(size, "tuples, attributes and ids of filters")
+        return change
+
+    async def _atomic[T](
+        self, tenant: str, change: AtomicChange, finish: _Finish[T], *, version: str = "", not_after: float
+    ) -> T:
+        periods = (each for writes in change.writes for each in writes.periods.items())
+        ending = [key for key, period in periods if period.ends_at is not None]
 
         async def commit(schemas: WriteSchemas) -> T:
             with _naming_renames(schemas, change):
-                await _converted(filters, partial(admit_filter, schemas.names))
+                await _converted(_filters_of(change), partial(admit_filter, schemas.names))
             whole = await self._with_grants(schemas, change, ending=ending)
             # From here on the store enforces not_after, since only it knows whether the commit has begun.
             limit.reschedule(None)
@@ -252,7 +269,7 @@ class DataService:
 
         try:
             async with asyncio.timeout(not_after - time.time() if not_after < inf else None) as limit:
-                return await under_schemas(self._invoker, request.tenant_id, commit, version=request.schema_version)
+                return await under_schemas(self._invoker, tenant, commit, version=version)
         except TimeoutError as error:
             raise DeadlineExceeded("not_after has passed; nothing was written") from error
 
@@ -262,7 +279,9 @@ class DataService:
         async def commit(schemas: WriteSchemas) -> ApplyResponse:
             # Convert only here, so that a missing schema is reported before any error in the data.
             tuples = await _converted(tuple_messages, tuple_from_proto)
-            return await self._apply(schemas, AtomicChange(writes=[await self._changeset(tuples, attribute_messages)]))
+            changes = await _changeset(tuples, attribute_messages)
+            self._ensure_within_limit(len(changes.tuples_written) + len(changes.attributes_written))
+            return await self._apply(schemas, AtomicChange(writes=[changes]))
 
         return (await under_schemas(self._invoker, tenant, commit, version=version)).snap_token
 
@@ -320,22 +339,36 @@ class DataService:
         await _admit(schemas, change)
         return await dry_run(self._storage, self._invoker, schemas, change)
 
-    async def _timed_changeset(self, request: ApplyRequest | AddRequest) -> tuple[Changeset, Sequence[Relationship]]:
-        relationships = await _converted(request.relationships, relationship_from_proto)
-        return await self._changeset((each.key for each in relationships), request.attributes), relationships
-
-    async def _changeset(self, tuples: Iterable[RelationTuple], messages: Sequence[pb.Attribute]) -> Changeset:
-        first_values: dict[EntityAttribute, Attribute] = {}
-        for attribute in await _converted(messages, attribute_from_proto):
-            first_values.setdefault(attribute.key, attribute)
-        changes = Changeset(tuple(dict.fromkeys(tuples)), tuple(first_values.values()))
-        self._ensure_within_limit(len(changes.tuples_written) + len(changes.attributes_written))
-        return changes
-
     def _ensure_within_limit(self, items: int, kinds: str = "tuples and attributes") -> None:
         if items > self._max_data_per_write:
             message = f"{items} {kinds} in one write; at most {self._max_data_per_write} are accepted"
             raise InvalidRequest(message, ErrorCode.MAX_DATA_PER_WRITE_EXCEEDED)
+
+
+def _filters_of(change: AtomicChange) -> Sequence[DataFilter]:
+    return [*(precondition.where for precondition in change.preconditions), *change.deletes]
+
+
+async def _changeset(tuples: Iterable[RelationTuple], attributes: Sequence[pb.Attribute]) -> Changeset:
+    first_values: dict[EntityAttribute, Attribute] = {}
+    for attribute in await _converted(attributes, attribute_from_proto):
+        first_values.setdefault(attribute.key, attribute)
+    return Changeset(tuple(dict.fromkeys(tuples)), tuple(first_values.values()))
+
+
+async def _changeset_of(
+    attributes: Sequence[pb.Attribute],
+    *,
+    written: Sequence[RelationshipWrite] = (),
+    added: Sequence[RelationshipWrite] = (),
+) -> Changeset:
+    """Return the changeset in which some relationships replace their stored periods, and others join them."""
+    replacing = await _converted(written, relationship_from_proto)
+    joining = await _converted(added, relationship_from_proto)
+    changes = await _changeset((each.key for each in (*replacing, *joining)), attributes)
+    # Without times, a plain write does the same as an addition.
+    has_times = any(each.period != ALWAYS for each in joining)
+    return replace(changes, periods=periods_of(replacing), additions=joining if has_times else ())
 
 
 async def _admit(schemas: WriteSchemas, change: AtomicChange) -> None:
@@ -361,7 +394,7 @@ def _naming_renames(schemas: WriteSchemas, change: AtomicChange) -> Iterator[Non
         raise
 
 
-def _not_after_of(request: ApplyRequest) -> float:
+def _not_after_of(request: ApplyRequest | ChangePart) -> float:
     """Return the request's ``not_after`` as a Unix time, or infinity without one.
 
     Raises DeadlineExceeded if it has passed.

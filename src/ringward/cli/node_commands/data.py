@@ -49,7 +49,7 @@ from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataItem, DataPattern, parse_item, without_times
 from ringward.tools.client.feed import follow, follow_to_present, in_batches, item_of, present_token
 from ringward.tools.client.pages import PAGE_SIZE, read_items, read_narrowed, readable_snap_token
-from ringward.tools.transfer.following.change_copier import ChangeCopier
+from ringward.tools.transfer.following.change_copier import ChangeCopier, CopyOptions
 from ringward.tools.transfer.following.copy_position import CopyPosition
 from ringward.tools.transfer.ledger import epoch_of
 from ringward.tools.transfer.writing import delete_by_pattern, write_items
@@ -288,6 +288,9 @@ def delete(
 )
 @click.option("--once", is_flag=True, help="With --to and --since: end when all changes up to now are copied.")
 @click.option("--allow-rejected-bans", is_flag=True, help="With --to: go on even if a refused row may be a ban.")
+@click.option(
+    "--allow-split-bans", is_flag=True, help="With --to: copy the rows that can both deny and allow in batches."
+)
 @output_option
 def watch(  # noqa: PLR0913 - one argument for each option
     node: NodeClient,
@@ -299,6 +302,7 @@ def watch(  # noqa: PLR0913 - one argument for each option
     schemas: bool,
     once: bool,
     allow_rejected_bans: bool,
+    allow_split_bans: bool,
     output: str,
 ) -> None:
     """Print each relationship and attribute that is written (+) or deleted (-), until Ctrl-C.
@@ -353,17 +357,10 @@ def watch(  # noqa: PLR0913 - one argument for each option
     if other == "":
         warn("--to is empty, so nothing is copied")
     if other:
-        _copy(
-            node,
-            other,
-            snap_token=snap_token,
-            schemas=schemas,
-            once=once,
-            allows_rejected_bans=allow_rejected_bans,
-            show=show,
-        )
+        options = CopyOptions(schemas, allow_rejected_bans, allow_split_bans)
+        _copy(node, other, options, snap_token=snap_token, once=once, show=show)
         return
-    warn_of_ignored("allow_rejected_bans", reason="without --to")
+    warn_of_ignored("allow_rejected_bans", "allow_split_bans", reason="without --to")
     # No type or relation has a wildcard in its name, so such a filter can never match.
     warn_of_wildcards(*types, *relations)
     for each in follow(node, snap_token, FeedRequest(entity_types=types, relations=relations, with_schemas=schemas)):
@@ -500,11 +497,10 @@ def _require_no_userset(node: NodeClient, pattern: DataPattern) -> None:
 def _copy(
     node: NodeClient,
     other: str,
+    options: CopyOptions,
     *,
     snap_token: str,
-    schemas: bool,
     once: bool,
-    allows_rejected_bans: bool,
     show: Callable[[FeedResponse], None],
 ) -> None:
     """Copy each transaction and schema version to the other node and then show it, until interrupted or caught up.
@@ -517,12 +513,12 @@ def _copy(
         other, reason=node.access.reason, request_id=node.access.request_id, tenant=node.tenant
     ) as target:
         say_undo_on_write(target, second_node=other)
-        copier = ChangeCopier(node, target, with_schemas=schemas, allows_rejected_bans=allows_rejected_bans)
+        copier = ChangeCopier(node, target, options)
         position = CopyPosition(target, copier.ledger, snap_token or present_token(node))
         try:
             with position.verified():
                 say_line(f"copying changes to {target.address}", is_error=True)
-                for batch in _batches_to_copy(node, position.token, schemas=schemas, once=once):
+                for batch in _batches_to_copy(node, position.token, schemas=options.with_schemas, once=once):
                     # The first response has a version too. Waiting for it keeps a wrong node's token from doing harm.
                     if any(response.schema_version for response in batch):
                         for version in copier.copy_schemas():

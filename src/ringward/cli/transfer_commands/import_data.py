@@ -34,7 +34,7 @@ from ringward.tools.transfer.backup.export_file import ExportFile, is_export
 from ringward.tools.transfer.backup.folder import ExportFolder, read_folder
 from ringward.tools.transfer.backup.restoring import can_resume, remove_example_tenant, restore_definitions
 from ringward.tools.transfer.backup.state import client_for
-from ringward.tools.transfer.bans_first import StagedImport
+from ringward.tools.transfer.bans.bans_first import StagedImport
 from ringward.tools.transfer.file_source import FileSource
 from ringward.tools.transfer.files.reading import FileOptions, RowFilter
 from ringward.tools.transfer.files.time_columns import parse_date_format, parse_zone
@@ -122,6 +122,7 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
 )
 @click.option("--rejected", type=click.Path(path_type=Path), metavar="FILE", help="For rejected rows.")
 @click.option("--allow-rejected-bans", is_flag=True, help="Write the grants even if a rejected row may be a ban.")
+@click.option("--allow-split-bans", is_flag=True, help="Write the rows that can both deny and allow in batches.")
 @click.option("--calls", type=click.IntRange(1, 64), default=4, show_default=True, help="How many at once.")
 @click.option("--full-speed", is_flag=True, help="Do not give way to the node's checks.")
 @click.option(
@@ -154,7 +155,7 @@ def import_file(
     if from_start and given["keep_deletions"]:
         raise click.UsageError("--from-start and --keep-deletions do not go together")
     if dry_run:
-        warn_of_ignored("full_speed", "rate", "keep_deletions", reason="with --dry-run")
+        warn_of_ignored("full_speed", "rate", "keep_deletions", "allow_split_bans", reason="with --dry-run")
     pace = JobPace() if dry_run else JobPace(is_marked=not given["full_speed"], rate=given["rate"])
     if is_postgres_address(place) or _POSTGRES_PREFIX.match(place):
         from ringward.cli.transfer_commands.import_permify import MirrorOptions, import_permify  # noqa: PLC0415 - takes long
@@ -172,6 +173,7 @@ def import_file(
             is_dry_run=dry_run,
             reconciles=given["reconcile"],
             allows_rejected_bans=given["allow_rejected_bans"],
+            allows_split_bans=given["allow_split_bans"],
         )
         import_permify(node, place, wanted, pace=pace, follow=given["follow"], from_start=from_start)
         return
@@ -329,7 +331,7 @@ def _import_one(
         # Under the export's own schema, a rejected ban had no effect at the source either.
         has_own_schema = isinstance(source, ExportFile) and given["schema"] != "keep"
         allows_rejected_bans = given["allow_rejected_bans"] or has_own_schema
-        wanted = WriteOptions(given["calls"], given["pace"], dry_run, allows_rejected_bans)
+        wanted = WriteOptions(given["calls"], given["pace"], dry_run, allows_rejected_bans, given["allow_split_bans"])
         stages = _write_rows(run, source, rules, wanted, schema=target.schema, on_progress=on_progress)
     except UnusableFile as error:
         if run and run.written and not dry_run:

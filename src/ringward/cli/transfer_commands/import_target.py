@@ -20,9 +20,9 @@ from ringward.tools.client.pages import read_schema, schema_versions
 from ringward.tools.client.schema_text import print_definition
 from ringward.tools.transfer.backup.catalog import read_latest_version, read_versions, schema_writer, write_version
 from ringward.tools.transfer.backup.rename_history import may_rename
+from ringward.tools.transfer.bans.write_order import WriteOrder
 from ringward.tools.transfer.file_source import FileSource
 from ringward.tools.transfer.orphans import report_orphans
-from ringward.tools.transfer.write_order import WriteOrder
 
 
 class ImportTarget:

@@ -32,6 +32,7 @@ from ringward.tools.client.schema_text import print_definition
 from ringward.tools.documents.documents import read_document
 from ringward.tools.transfer.backup.catalog import read_latest_version, read_versions
 from ringward.tools.transfer.backup.rename_history import renames_in
+from ringward.tools.transfer.bans.mixed_change import MixedChange, split_refusal
 from ringward.tools.transfer.ledger import WriteLedger
 from ringward.tools.transfer.reconcile.database import ReadFailed, Shards
 from ringward.tools.transfer.reconcile.ended_grants import EndedGrants
@@ -87,6 +88,7 @@ Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it 
 @click.option("--allow-mass-deletion", is_flag=True, help="Delete even much or all of a relation or attribute.")
 @click.option("--allow-ended-grants", is_flag=True, help="Write temporary grants that have ended, as permanent ones.")
 @click.option("--allow-rejected-bans", is_flag=True, help="Grant and lift bans even if a refused row may be a ban.")
+@click.option("--allow-split-bans", is_flag=True, help="Change the rows that can both deny and allow in batches.")
 @click.option(
     "--settle",
     default="5s",
@@ -106,7 +108,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         raise click.UsageError(f"expected one database, got {len(places)} arguments; a file of queries is --queries")
     if not repair:
         for_repairs = ("max_deletions", "allow_empty", "allow_mass_deletion", "allow_ended_grants")
-        warn_of_ignored(*for_repairs, "allow_rejected_bans", reason="without --repair")
+        warn_of_ignored(*for_repairs, "allow_rejected_bans", "allow_split_bans", reason="without --repair")
     options = ReconcileOptions(
         repair=repair,
         max_deletions=given["max_deletions"],
@@ -135,6 +137,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
                 options,
                 on_difference=lambda each: None if repair else _print(str(each)),
                 on_problem=lambda message: _print(message, is_error=True),
+                mixed=MixedChange(node, schema, allows_split=given["allow_split_bans"]),
                 ended=None if given["allow_ended_grants"] else EndedGrants(node, renames),
                 after_read=partial(_require_same_renames, node, versions, renames),
             )
@@ -157,6 +160,8 @@ def _conclude(report: ReconcileReport, *, repair: bool) -> None:
     say(f"compared {report.compared}, {'repaired' if repair else 'found'} {counts}")
     if report.refused or report.unsettled:
         say(f"{report.refused} refused, {report.unsettled} unsettled")
+    if report.split_reason:
+        give_up(split_refusal(report.split_reason), code=FAILED)
     if report.held_back:
         give_up(held_back_repair(bans=report.rejected_bans, changes=report.held_back), code=FAILED)
     if report.rejected_bans and repair:

@@ -75,6 +75,19 @@ def add_request(tenant: str, items: Sequence[DataItem]) -> pb.AddRequest:
     return request
 
 
+def change_part(tenant: str, change: PatternChange, *, added: Sequence[DataItem] = ()) -> pb.ChangePart:
+    """Return the message that applies a change without preconditions, and writes more items as ``add_request`` does."""
+    applied = apply_request(tenant, change)
+    additions = add_request(tenant, added)
+    return pb.ChangePart(
+        tenant_id=tenant,
+        deletes=applied.deletes,
+        relationships=applied.relationships,
+        additions=additions.relationships,
+        attributes=[*applied.attributes, *additions.attributes],
+    )
+
+
 def write_request(tenant: str, items: Sequence[DataItem], version: str = "") -> DataWriteRequest:
     """Return the request of ``base.v1`` that writes items, which must have no times.
 

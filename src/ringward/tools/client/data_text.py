@@ -169,3 +169,10 @@ def _listed(value: str) -> list[str]:
 
 def _malformed(text: str) -> InvalidRequest:
     return InvalidRequest(f"expected {SHAPE}, got {text!r}")
+
+
+def pattern_of(item: Stored) -> DataPattern:
+    """Return the pattern that names a relationship or an attribute."""
+    if isinstance(item, RelationTuple):
+        return DataPattern(*item)
+    return DataPattern(item.entity_type, item.entity_id, attribute=item.name)

@@ -50,8 +50,11 @@ class RetryingCaller:
         self._timeout_s = timeout_s
         self._stopped = Event()
 
-    def call[M: Message](self, method: str, request: Message, response: type[M]) -> M:
+    def call[M: Message](self, method: str, request: Message, response: type[M], *further: Message) -> M:
         """Call a method with retries, and return its response.
+
+        Args:
+            further: The messages that follow the request, if the method takes a stream.
 
         Raises:
             CallFailed: No attempt succeeded. The code is OUT_OF_RANGE if the request is too large.
@@ -65,7 +68,7 @@ class RetryingCaller:
                 raise CallFailed(str(error), grpc.StatusCode.OUT_OF_RANGE, error.reason) from error
             return next_pause_s(retries) if error.code in self._retried_codes else None
 
-        call = Call(method, request, response, self._timeout_s)
+        call = Call(method, request, response, self._timeout_s, further=further)
         return cast("M", self._node.run(retried(call, policy), self._stopped.wait))
 
     def pages(self, call: Call) -> Iterator[Any]:

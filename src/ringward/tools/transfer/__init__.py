@@ -8,10 +8,10 @@ A *row* is one record of the input, such as a line of CSV, and yields *items*: r
 is the reason why an item cannot be stored, and a *place* is a file name or address, perhaps with a line, for messages.
 
     import       source.py defines rows, batches.py checks and batches them, importing.py and writing.py send them,
-                 import_log.py saves progress, journal.py the written batches, and resuming.py goes on from both,
-                 unless skipped_bans.py finds that a ban of an earlier run is gone; state_files.py keeps their files
+                 import_log.py saves progress, journal.py the written batches, and resuming.py goes on from both;
+                 state_files.py keeps their files
     speed        plain_rows.py passes ordinary rows through these steps in blocks
-    order        write_order.py puts bans before grants, and bans_first.py reads a source once for each stage
+    bans/        writes bans before grants, and keeps together the rows that can both deny and allow
     failovers    ledger.py verifies that the database has kept what was written
     files        opening.py detects the format, files/ reads CSV and JSON, foreign/ translates SpiceDB and OpenFGA;
                  file_source.py checks their rows, and unused_options.py warns of options without effect

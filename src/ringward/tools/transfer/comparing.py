@@ -9,6 +9,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import batched
 
 from ringward.model.attributes import Attribute
 from ringward.tools.client.data_text import DataItem
@@ -41,10 +42,13 @@ class SetComparison:
         return not (self.missing or self.surplus)
 
 
-def compare(first: ReadItems, second: ReadItems) -> SetComparison:
+def compare(first: ReadItems, second: ReadItems, *, finds_all: bool = False) -> SetComparison:
     """Compare the items that two functions read.
 
-    Each may be called twice, and must read the same items both times.
+    Each may be called several times, and must read the same items each time.
+
+    Args:
+        finds_all: Whether to read on until all differences are found, however many there are.
     """
     count, ours = _fingerprints(first())
     count_of_second, theirs = _fingerprints(second())
@@ -53,15 +57,14 @@ def compare(first: ReadItems, second: ReadItems) -> SetComparison:
     differing = [bucket for bucket in range(_BUCKETS) if ours[bucket] != theirs[bucket]]
     # Buckets fill about evenly, so this many of them hold _MAX_ITEMS.
     max_buckets = max(1, _MAX_ITEMS * _BUCKETS // max(count, count_of_second, 1))
-    chosen = frozenset(differing[:max_buckets])
-    here = _items_in(first(), chosen)
-    there = _items_in(second(), chosen)
-    return SetComparison(
-        count,
-        missing=[item for key, item in here.items() if key not in there],
-        surplus=[item for key, item in there.items() if key not in here],
-        is_complete=len(chosen) == len(differing),
-    )
+    missing: list[DataItem] = []
+    surplus: list[DataItem] = []
+    for chosen in batched(differing if finds_all else differing[:max_buckets], max_buckets, strict=False):
+        here = _items_in(first(), frozenset(chosen))
+        there = _items_in(second(), frozenset(chosen))
+        missing += (item for key, item in here.items() if key not in there)
+        surplus += (item for key, item in there.items() if key not in here)
+    return SetComparison(count, missing, surplus, is_complete=finds_all or len(differing) <= max_buckets)
 
 
 def _fingerprints(items: Iterable[DataItem]) -> tuple[int, array[int]]:

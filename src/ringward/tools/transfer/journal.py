@@ -5,7 +5,7 @@ some. The journal is a file of JSON lines that only grows. Its first line has th
 at which the journal began. Each further line has a batch, a checkpoint, the tokens of lost writes, or a position up to
 which no batch is missing. That last kind reveals progress saved without a journal, as up to 0.6.0.
 
-A batch with rows of which only a part was written (see ``bans_first.py``) has another key, and the part's name.
+A batch with rows of which only a part was written (see ``bans/bans_first.py``) has another key, and the part's name.
 """
 
 from __future__ import annotations

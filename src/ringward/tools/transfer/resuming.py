@@ -19,16 +19,18 @@ from ringward.tools.client.pace import JobPace
 from ringward.tools.client.pages import listed_schemas
 from ringward.tools.transfer.backup.catalog import parse_time
 from ringward.tools.transfer.backup.schema_versions import VersionRules
-from ringward.tools.transfer.bans_first import StagedImport, part_name
+from ringward.tools.transfer.bans.bans_first import StagedImport, part_name
+from ringward.tools.transfer.bans.mixed_change import MixedChange
+from ringward.tools.transfer.bans.mixed_stage import MixedStage
+from ringward.tools.transfer.bans.skipped_bans import SkippedBans
+from ringward.tools.transfer.bans.write_order import Stage, WriteOrder
 from ringward.tools.transfer.import_log import ImportLog
 from ringward.tools.transfer.importing import ProgressLog, Writer, import_rows
 from ringward.tools.transfer.journal import BatchJournal
 from ringward.tools.transfer.ledger import WriteLedger, WritesLost, WritesUnverified, WrittenDefinitions
 from ringward.tools.transfer.plain_rows import BlockSource
-from ringward.tools.transfer.skipped_bans import SkippedBans
 from ringward.tools.transfer.source import ImportSource, Row, RowRules
 from ringward.tools.transfer.state_files import JOURNAL_SUFFIX, SavedRequestId, state_file
-from ringward.tools.transfer.write_order import Stage, WriteOrder
 from ringward.tools.transfer.writing import BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -44,12 +46,14 @@ class WriteOptions(NamedTuple):
     Attributes:
         calls: The number of concurrent writes.
         allows_rejected_bans: Whether to write the grants even if a rejected row may be a ban.
+        allows_split_bans: Whether to write the rows that can both deny and allow in batches, even if that is unsafe.
     """
 
     calls: int
     pace: JobPace
     is_dry_run: bool
     allows_rejected_bans: bool
+    allows_split_bans: bool
 
 
 class ResumableImport:
@@ -162,8 +166,14 @@ class ResumableImport:
             else:
                 start(source, rules, writer, log, journal=self._journal, part=part, pace=options.pace)
 
+        change = MixedChange(self.node, schema, allows_split=options.allows_split_bans)
+        mixed = None if options.is_dry_run else MixedStage(change, journal=self._journal)
         stages = self.stages = StagedImport(
-            WriteOrder(schema), rules, after=self._journal.start, stops_at_rejected_ban=not options.allows_rejected_bans
+            WriteOrder(schema),
+            rules,
+            mixed,
+            after=self._journal.start,
+            stops_at_rejected_ban=not options.allows_rejected_bans,
         )
         with self._handling_loss():
             with reading_ahead():

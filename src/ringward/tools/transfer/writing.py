@@ -31,12 +31,14 @@ from ringward.tools.transfer.ledger import epoch_of
 from ringward.tools.transfer.plain_rows import PlainRows
 from ringward.tools.transfer.source import Writable
 
-_REFUSALS = frozenset({
+REFUSALS = frozenset({
     grpc.StatusCode.INVALID_ARGUMENT,
     grpc.StatusCode.NOT_FOUND,
     grpc.StatusCode.FAILED_PRECONDITION,
     grpc.StatusCode.OUT_OF_RANGE,
 })  # fmt: skip
+"""The codes with which a node refuses what a write contains."""
+
 _NO_SCHEMA = "ERROR_CODE_SCHEMA_NOT_FOUND"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
 _TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
@@ -112,7 +114,7 @@ class BatchWriter:
         except CallFailed as error:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 self._takes_text = False
-            elif error.code not in _REFUSALS:
+            elif error.code not in REFUSALS:
                 raise
             return None
 
@@ -129,7 +131,7 @@ class BatchWriter:
             if error.code is grpc.StatusCode.UNIMPLEMENTED:
                 raise CallFailed(f"importing times needs Ringward as the target: {error}", error.code) from error
             # Without a schema every item would be refused, so bisecting would not help.
-            if error.code not in _REFUSALS or error.reason == _NO_SCHEMA:
+            if error.code not in REFUSALS or error.reason == _NO_SCHEMA:
                 raise
             if len(items) == 1:
                 return BatchOutcome({items[0]: str(error)})

@@ -11,6 +11,7 @@ from ringward.tools.client.pages import readable_snap_token
 from ringward.tools.transfer.backup.catalog import write_version
 from tests.support.filled_nodes import command, rows_of
 from tests.tools.transfer.backup.copies import catch_up
+from tests.tools.transfer.crossed_crews import BOTH, CROSSED, SPLIT, sheds_opened
 
 pytestmark = pytest.mark.slow
 
@@ -88,3 +89,15 @@ def test_a_restore_under_a_kept_schema_writes_no_grant_without_its_ban(source, t
     assert GRANT not in rows_of(target)
     command(target, *restore, "--allow-rejected-bans", code=1)
     assert GRANT in rows_of(target)
+
+
+@pytest.mark.parametrize(("options", "is_safe"), [((), True), ((SPLIT,), False)])
+def test_the_mixed_rows_of_a_large_transaction_stay_together(copy, target, options, is_safe):
+    write_version(target, SCHEMA)
+    copy(*(f"--write={each}" for each in CROSSED))
+    for verb in ("write", "delete"):
+        with sheds_opened() as opened:
+            _, commits = copy(*(f"--{verb}={each}" for each in (*BOTH, GRANT)), options=options)
+        assert {row for each in commits for row in each} == {*BOTH, GRANT}
+        assert not opened or not is_safe
+    assert bool(opened) != is_safe

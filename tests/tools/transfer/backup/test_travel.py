@@ -20,7 +20,7 @@ from ringward.tools.client.feed import follow
 from ringward.tools.client.pages import current_snap_token, read_items
 from ringward.tools.transfer.backup.catalog import write_version
 from ringward.tools.transfer.backup.state import client_for
-from ringward.tools.transfer.following.change_copier import ChangeCopier
+from ringward.tools.transfer.following.change_copier import ChangeCopier, CopyOptions
 from tests.support.filled_nodes import command, rows_of
 from tests.support.patience import PATIENCE_S
 from tests.support.permify_api import permify
@@ -85,7 +85,7 @@ def by_apply(source, target, _since, _until):
 
 
 def by_copy(source, target, since, until):
-    copier = ChangeCopier(source, target)
+    copier = ChangeCopier(source, target, CopyOptions())
     with closing(follow(source, since)) as commits:
         for _, commit in zip(range(until), commits, strict=False):
             copier.copy(commit.changes)

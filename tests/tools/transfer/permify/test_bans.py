@@ -3,6 +3,7 @@
 import pytest
 
 from ringward.tools.transfer.writing import BatchWriter
+from tests.tools.transfer.crossed_crews import BOTH, CROSSED, SPLIT, sheds_opened
 
 pytestmark = pytest.mark.slow
 
@@ -86,3 +87,25 @@ def test_a_repair_that_rejects_a_ban_only_takes_access_away(run, address, permif
     assert "--allow-rejected-bans" in move("--reconcile", code=2).stderr
     assert calls == [("delete", OLD_GRANT)]
     assert "equal, 1 relationships" in move("--reconcile", "--allow-rejected-bans", code=1).stdout
+
+
+@pytest.mark.parametrize(("options", "is_safe"), [((), True), ((SPLIT,), False)])
+def test_mixed_rows_change_together(run, address, permify, tenant, move, options, is_safe):
+    shed = DEFINITIONS["shed"].replace("@user", "@user @crew#member")
+    permify.write_schema(tenant, user=DEFINITIONS["user"], crew="entity crew {\n relation member @user\n}", shed=shed)
+    permify.write(tenant, *CROSSED)
+    move()
+    at = ("--address", address, "--tenant", tenant)
+
+    def stays_closed(*more, report):
+        with sheds_opened() as opened:
+            assert report in move("--calls=1", *options, *more).output
+        return not opened
+
+    permify.write(tenant, *BOTH)
+    assert stays_closed(report="2 written, 0 deleted") == is_safe
+    for again in ("--reconcile", "--from-start"):
+        assert run("data", "delete", *BOTH, "--yes", *at).exit_code == 0
+        assert stays_closed(again, report="equal, 6 relationships") == is_safe
+    permify.delete(tenant, *BOTH)
+    assert stays_closed(report="0 written, 2 deleted") == is_safe

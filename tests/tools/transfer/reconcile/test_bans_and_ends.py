@@ -1,5 +1,6 @@
 """A repair writes bans first, and makes no temporary grant permanent unless it is asked to."""
 
+import re
 import sqlite3
 import time
 from contextlib import closing
@@ -10,7 +11,9 @@ import pytest
 
 from ringward.sdk.rows import StoredRows
 from ringward.tools.client.connection import CallFailed
-from ringward.tools.transfer.reconcile import ended_grants
+from ringward.tools.transfer.bans import mixed_change
+from ringward.tools.transfer.reconcile import ended_grants, reconciling
+from tests.tools.transfer.crossed_crews import BOTH, CROSSED, SPLIT, sheds_opened
 
 SCHEMA = """
 entity user {}
@@ -44,7 +47,8 @@ def repair(ringward, tmp_path):
             app.executescript("DROP TABLE IF EXISTS t; CREATE TABLE t (id, opener, barred, member, locked, risk)")
             for row in rows:
                 app.execute(f"INSERT INTO t ({', '.join(row)}) VALUES (:{', :'.join(row)})", row)
-        words = ["--query=SELECT * FROM t", "--settle=0", "--repair", "--allow-mass-deletion", *options]
+        query = f"SELECT {', '.join(dict.fromkeys(re.findall(r'{(\w+)}', ''.join(templates))))} FROM t"
+        words = [f"--query={query}", "--settle=0", "--repair", "--allow-mass-deletion", *options]
         return ringward("reconcile", str(tmp_path / "app.db"), *words, *(f"--row={t}" for t in templates), code=code)
 
     return repair
@@ -66,9 +70,13 @@ def test_what_takes_access_away_comes_first_and_what_gives_it_last(ringward, rep
     ringward("data", "write", *old)
     calls = []
     send = StoredRows.repair
-    monkeypatch.setattr(
-        StoredRows, "repair", lambda self, found, **more: calls.append([*map(str, found)]) or send(self, found, **more)
-    )
+
+    def recording(self, found, **more):
+        if not more.get("is_trial"):
+            calls.append([*map(str, found)])
+        return send(self, found, **more)
+
+    monkeypatch.setattr(StoredRows, "repair", recording)
     repair(
         {"id": "a", "opener": "zoe"},
         {"id": "b", "locked": "false"},
@@ -169,3 +177,34 @@ def test_a_refused_grant_and_a_temporary_ban_in_effect_hold_back_nothing(ringwar
     result = repair({"id": "a", "opener": "zoe", "barred": "bob"}, {"id": "a", "opener": "eve "}, code=1)
     assert "2 refused" in result.stdout
     assert ZOE in stored(ringward)
+
+
+MEMBERS = TEMPLATES[2:3]
+IN_BOTH = ({"id": "x", "member": "zoe"}, {"id": "y", "member": "zoe"})
+
+
+@pytest.mark.parametrize(("options", "is_safe"), [((), True), ((SPLIT,), False)])
+def test_mixed_rows_change_together(ringward, repair, options, is_safe):
+    ringward("data", "write", *CROSSED)
+    for rows, expected in ((IN_BOTH, BOTH), ([{"id": "k", "member": "ann"}], ["crew:k#member@user:ann"])):
+        with sheds_opened() as opened:
+            repair(*rows, templates=MEMBERS, options=options)
+        assert (not opened, stored(ringward)) == (is_safe, sorted([*CROSSED, *expected]))
+
+
+def test_too_many_mixed_rows_hold_back_the_grants(ringward, repair, monkeypatch):
+    monkeypatch.setattr(reconciling, "MAX_ROWS", 2000)
+    ringward("data", "write", "shed:b#opener@user:old", ZOE)
+    rows = [{"id": "x", "member": f"u{number}"} for number in range(2500)]
+    rows += [{"id": "a", "opener": "zoe"}, {"id": "a", "opener": "ann"}]
+    assert SPLIT in repair(*rows, templates=TEMPLATES[0:3:2], code=2).stderr
+    assert stored(ringward) == [ZOE]
+    repair(*rows, templates=TEMPLATES[0:3:2], options=[SPLIT])
+    assert len(stored(ringward)) == len(rows)
+
+
+def test_many_mixed_rows_go_in_batches_as_long_as_nothing_is_granted(ringward, repair, monkeypatch):
+    monkeypatch.setattr(mixed_change, "FEW_ROWS", 1)
+    monkeypatch.setattr(reconciling, "MAX_ROWS", 1)
+    repair(*IN_BOTH, templates=MEMBERS)
+    assert stored(ringward) == [*BOTH]

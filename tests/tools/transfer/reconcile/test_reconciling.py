@@ -19,6 +19,7 @@ from ringward.schema.compiler import compile_schema
 from ringward.sdk.operations import Scope
 from ringward.sdk.rows import Difference, StoredRows
 from ringward.tools.client.connection import DEPTH, NodeAccess, NodeClient, connected
+from ringward.tools.transfer.bans.mixed_change import MixedChange
 from ringward.tools.transfer.reconcile import reconciling
 from ringward.tools.transfer.reconcile.database import open_database
 from ringward.tools.transfer.reconcile.queries import Query
@@ -97,6 +98,7 @@ class World:
                 ReconcileOptions(settle_s=SETTLE, **options),
                 on_difference=self.reported.append,
                 on_problem=lambda _: None,
+                mixed=MixedChange(self.node, _COMPILED, allows_split=False),
                 clock=lambda: self.now,
                 sleep=self._sleep,
             )

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 from itertools import filterfalse
+from typing import NamedTuple
 
 import grpc
 
@@ -21,14 +22,15 @@ from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange, FeedCommit
 from ringward.tools.client.change_request import APPLY, PatternChange, apply_request
 from ringward.tools.client.connection import CallFailed, NodeClient
-from ringward.tools.client.data_text import DataItem, DataPattern, Stored, shape_of, without_times
+from ringward.tools.client.data_text import DataItem, Stored, pattern_of, shape_of, without_times
 from ringward.tools.client.feed import item_of
 from ringward.tools.client.pages import read_items, schema_versions
 from ringward.tools.client.retries import RetryingCaller
+from ringward.tools.transfer.bans.mixed_change import MixedChange
+from ringward.tools.transfer.bans.write_order import PhaseChanges, RepairPhase
 from ringward.tools.transfer.following.renamed_rows import ItemChange, RenamedRows
 from ringward.tools.transfer.following.schema_copier import SchemaCopier
 from ringward.tools.transfer.ledger import WriteLedger, WritesLost, WrittenDefinitions
-from ringward.tools.transfer.write_order import PhaseChanges
 from ringward.tools.transfer.writing import BatchWriter, copying, delete_by_pattern, write_items
 
 _log = logging.getLogger(__name__)
@@ -43,15 +45,25 @@ class _NamesChanged(Exception):
     """One side has a new schema version, and a rename decides what the changes mean."""
 
 
+class CopyOptions(NamedTuple):
+    """How changes are copied.
+
+    Attributes:
+        with_schemas: Whether ``copy_schemas`` copies schema versions and bundles.
+        allows_rejected_bans: Whether to skip a refused row that may be a ban, as any other refused row is skipped.
+        allows_split_bans: Whether to copy the rows that can both deny and allow in batches, even if that is unsafe.
+    """
+
+    with_schemas: bool = False
+    allows_rejected_bans: bool = False
+    allows_split_bans: bool = False
+
+
 class ChangeCopier:
     """Copies transactions in order.
 
     On a target that does not support times, a relationship is written when it starts and deleted when it ends, but only
     while the copy runs. Around a rename, ``RenamedRows`` replaces the changes that cannot be replayed.
-
-    Args:
-        with_schemas: Whether ``copy_schemas`` copies schema versions and bundles.
-        allows_rejected_bans: Whether to skip a refused row that may be a ban, as any other refused row is skipped.
 
     Attributes:
         ledger: Has the writes to the target.
@@ -63,14 +75,12 @@ class ChangeCopier:
         CallFailed: The target is unreachable, rejects the key, or has no schema for the tenant and gets none.
     """
 
-    def __init__(
-        self, source: NodeClient, target: NodeClient, *, with_schemas: bool = False, allows_rejected_bans: bool = False
-    ) -> None:
+    def __init__(self, source: NodeClient, target: NodeClient, options: CopyOptions) -> None:
         self.refused = 0
         self.refused_bans = 0
         self.waiting: dict[RelationTuple, Relationship] = {}
         self._skipped: set[RowKey] = set()  # what the target has refused of the current transactions
-        self._allows_rejected_bans = allows_rejected_bans
+        self._options = options
         self._source = source
         self._target = target = copying(target)
         self._caller = RetryingCaller(target)
@@ -81,8 +91,8 @@ class ChangeCopier:
         except CallFailed as error:
             hint = "for a key or TLS, give --to the name of a saved connection (ringward context)"
             raise CallFailed(f"cannot copy to {target.address}: {error}; {hint}", error.code) from error
-        self._schemas = SchemaCopier(source, target) if with_schemas else None
-        if not (self._versions or with_schemas):
+        self._schemas = SchemaCopier(source, target) if options.with_schemas else None
+        if not (self._versions or options.with_schemas):
             message = f"cannot copy to {target.address}: tenant {target.tenant!r} has no schema there"
             raise CallFailed(message, grpc.StatusCode.NOT_FOUND)
         self._renamed = RenamedRows(source, target, is_target_ringward=self._is_ringward)
@@ -184,7 +194,7 @@ class ChangeCopier:
             return False
         try:
             if deleted:
-                change = PatternChange(delete=[*map(_pattern_of, deleted)], write=written)
+                change = PatternChange(delete=[*map(pattern_of, deleted)], write=written)
                 self._caller.call(APPLY, apply_request(self._target.tenant, change), ApplyResponse)
             else:
                 write_items(self._caller, self._target.tenant, written)
@@ -197,19 +207,28 @@ class ChangeCopier:
 
     def _apply_in_phases(self, deleted: Sequence[Stored], written: Sequence[DataItem], snap_token: str) -> None:
         phases = [*self._renamed.write_order.in_phases(deleted, written)]
-        if self._is_ringward and not written:  # deletions share a transaction, as far as they fit into one
+        if self._is_ringward and not written and len(deleted) <= _CHANGES_AT_ONCE:  # they share a transaction
             phases = [PhaseChanges([item for phase in phases for item in phase.deleted], ())]
-        for phase in phases:
+        for number, changes in enumerate(phases):
             try:
+                phase = self._copy_mixed(changes) if number == RepairPhase.MIXED else changes
                 self._delete(phase.deleted, snap_token)
             except CallFailed as error:
-                if error.code is grpc.StatusCode.NOT_FOUND:
+                if error.code in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION):
                     self._look_for_rename()
                 raise
             # The phases follow the target's schema, to which a ban that it lacks looks like a grant.
             may_be_ban = self._renamed.may_be_ban
             self._write([*filter(may_be_ban, phase.written)])
             self._write([*filterfalse(may_be_ban, phase.written)])
+
+    def _copy_mixed(self, changes: PhaseChanges) -> PhaseChanges:
+        """Make the changes that need one transaction, which Permify cannot offer, and return the others."""
+        if not self._is_ringward:
+            return changes
+        rules = self._renamed.target_rules
+        schema = rules.latest if rules else None
+        return MixedChange(self._target, schema, allows_split=self._options.allows_split_bans).copy(changes)
 
     def _delete(self, items: Sequence[Stored], snap_token: str) -> None:
         bundled = []
@@ -228,7 +247,7 @@ class ChangeCopier:
         The filter for ``group:a`` also matches ``group:a#member``. Such usersets are read from the source, so that a
         run that ends between the two calls does not lose them.
         """
-        pattern = _pattern_of(item)
+        pattern = pattern_of(item)
         if isinstance(item, RelationTuple):
             found = read_items(self._source, pattern, snap_token=snap_token)
             usersets: list[DataItem] = [
@@ -266,7 +285,7 @@ class ChangeCopier:
         is_ban = self._renamed.may_be_ban(items[0])
         can_follow_schemas = self._is_ringward and not self._schemas
         hint = "; if it needs a newer schema, copy with --schemas" if can_follow_schemas else ""
-        if is_ban and not self._allows_rejected_bans:
+        if is_ban and not self._options.allows_rejected_bans:
             raise CallFailed(
                 f"it refuses {items[0]}: {refusal}{hint}. The row may be a ban, so no further grant is copied; write a"
                 " schema that admits it there and go on, or skip it with --allow-rejected-bans",
@@ -299,9 +318,3 @@ class ChangeCopier:
     def _wait_for(self, item: Relationship) -> None:
         self.waiting[item.key] = item
         _log.warning(f"{self._target.address} cannot keep the times of {item}: they apply only while this copy runs")
-
-
-def _pattern_of(item: Stored) -> DataPattern:
-    if isinstance(item, RelationTuple):
-        return DataPattern(*item)
-    return DataPattern(item.entity_type, item.entity_id, attribute=item.name)

@@ -36,8 +36,8 @@ from ringward.tools.client.retries import RetryingCaller
 from ringward.tools.transfer.backup.catalog import read_versions, versions_up_to
 from ringward.tools.transfer.backup.rename_history import renames_in, renames_of
 from ringward.tools.transfer.backup.schema_versions import VersionRules
+from ringward.tools.transfer.bans.write_order import Stage, WriteOrder
 from ringward.tools.transfer.refusals import if_implemented
-from ringward.tools.transfer.write_order import Stage, WriteOrder
 
 ItemChange = tuple[DataItem, FeedChange.Operation]
 

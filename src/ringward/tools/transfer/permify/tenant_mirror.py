@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from ringward.schema.restrictions import member_of
 from ringward.sdk.rows import held_back_repair
 from ringward.tools.client.cel_text import NotPrintable
 from ringward.tools.client.connection import NodeClient
-from ringward.tools.client.data_text import DataItem, DataPattern, without_times
+from ringward.tools.client.data_text import DataItem, DataPattern, Stored, without_times
 from ringward.tools.client.pace import JobPace
 from ringward.tools.client.pages import current_snap_token, read_items
 from ringward.tools.documents.documents import UnusableFile
@@ -23,7 +24,10 @@ from ringward.tools.transfer.backup.catalog import read_versions
 from ringward.tools.transfer.backup.rename_history import renames_in
 from ringward.tools.transfer.backup.schema_versions import VersionRules
 from ringward.tools.transfer.backup.state import list_bundles
-from ringward.tools.transfer.bans_first import StagedImport
+from ringward.tools.transfer.bans.bans_first import StagedImport
+from ringward.tools.transfer.bans.mixed_change import MixedChange
+from ringward.tools.transfer.bans.mixed_stage import MixedStage
+from ringward.tools.transfer.bans.write_order import PhaseChanges, RepairPhase, WriteOrder
 from ringward.tools.transfer.comparing import SetComparison, compare
 from ringward.tools.transfer.import_log import ImportLog, ImportProgress
 from ringward.tools.transfer.importing import BATCH_SIZE, ProgressLog, Writer, import_rows
@@ -47,7 +51,6 @@ from ringward.tools.transfer.permify.tenant_rows import (
 )
 from ringward.tools.transfer.plain_rows import BlockSource, PlainRows
 from ringward.tools.transfer.source import ImportSource, Rejected, Row, RowRules, Writable
-from ringward.tools.transfer.write_order import PhaseChanges, RepairPhase, WriteOrder
 from ringward.tools.transfer.writing import BatchOutcome, BatchWriter, NoWriter
 
 _log = logging.getLogger(__name__)
@@ -66,6 +69,7 @@ class MirrorOptions:
         calls: The number of concurrent writes.
         reconciles: Whether to repair the differences that the final comparison finds.
         allows_rejected_bans: Whether that repair allows more access even if a rejected row may be a ban.
+        allows_split_bans: Whether to change the rows that can both deny and allow in batches, even if that is unsafe.
     """
 
     tenant: str = ""
@@ -75,6 +79,7 @@ class MirrorOptions:
     is_dry_run: bool = False
     reconciles: bool = False
     allows_rejected_bans: bool = False
+    allows_split_bans: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,14 +190,16 @@ class TenantMirror:
             return
         writer = BatchWriter(self._node, rules.version_for)
 
-        def delete(*phases: RepairPhase) -> None:
+        def deletions(phase: RepairPhase) -> Iterator[Stored]:
+            if phase is not RepairPhase.BAN_OR_REVOKE and not self._order.has_bans:
+                return
             # An item with an invalid name or id was never stored, so there is nothing to delete.
             syntax = RowRules(None)
-            deleted = (
-                without_times(item)
-                for item in deleted_items(snapshot, self.tenant, since)
-                if self._order.phase_of(member_of(item), is_added=False) in phases and not syntax.fault_of(item)
-            )
+            for item in deleted_items(snapshot, self.tenant, since):
+                if self._order.phase_of(member_of(item), is_added=False) is phase and not syntax.fault_of(item):
+                    yield without_times(item)
+
+        def delete(deleted: Iterator[Stored]) -> None:
             while batch := list(islice(deleted, BATCH_SIZE)):
                 writer.delete(batch)
                 self.deleted += len(batch)
@@ -202,14 +209,17 @@ class TenantMirror:
 
         log = _ChangeLog(self.log)
         source = PermifyRows.written(snapshot, self.tenant, since)
-        stages = StagedImport(self._order, rules, after=0, stops_at_rejected_ban=False)
-        delete(RepairPhase.BAN_OR_REVOKE)
+        delete(deletions(RepairPhase.BAN_OR_REVOKE))
+        removed = PhaseChanges([*deletions(RepairPhase.MIXED)], ())
+        change = self._mixed_change()
+        mixed = MixedStage(change, also=change.expect_copy(removed))
+        stages = StagedImport(self._order, rules, mixed, after=0, stops_at_rejected_ban=False)
         stages.write_bans(source, run)
-        if self._order.has_bans:
-            delete(RepairPhase.MIXED)
+        remaining = (change.without_effect(removed) if mixed.is_committed else removed).deleted
+        self.deleted += len(removed.deleted) - len(remaining)
+        delete(iter(remaining))
         stages.write_grants(source, run, log)
-        if self._order.has_bans:
-            delete(RepairPhase.LIFT)
+        delete(deletions(RepairPhase.LIFT))
         self.written += stages.written + log.progress.written
 
     def copy(
@@ -239,10 +249,13 @@ class TenantMirror:
         def run(source: ImportSource | BlockSource, log: ProgressLog, _part: str) -> None:
             import_rows(source, rules, writer, log, calls=self._options.calls, on_progress=on_progress, pace=pace)
 
-        source = _StoppableSource(PermifyRows.live(snapshot, self.tenant), must_stop)
-        after = self.log.progress.position
-        self._stages = self._stages or StagedImport(self._order, rules, after=after, stops_at_rejected_ban=False)
-        self._stages.write_bans(source, run, is_cut=lambda: source.is_stopped)
+        live = PermifyRows.live(snapshot, self.tenant)
+        source = _StoppableSource(live, must_stop)
+        if self._stages is None:
+            mixed = None if self._options.is_dry_run else MixedStage(self._mixed_change())
+            after = self.log.progress.position
+            self._stages = StagedImport(self._order, rules, mixed, after=after, stops_at_rejected_ban=False)
+        self._stages.write_bans(source, run, is_cut=lambda: source.is_stopped, uncut=live)
         if not source.is_stopped:
             self._stages.write_grants(source, run, self.log)
         if source.is_stopped:
@@ -286,6 +299,9 @@ class TenantMirror:
     def _holds_back(self) -> bool:
         """Whether a repair may only take access away."""
         return bool(self._rejected_bans or self._refused_bans) and not self._options.allows_rejected_bans
+
+    def _mixed_change(self) -> MixedChange:
+        return MixedChange(self._node, self._schema, allows_split=self._options.allows_split_bans)
 
     def _update_schemas(self, snapshot: PermifySnapshot) -> None:
         found = find_schemas(self._node, snapshot, self._options.schema)
@@ -336,26 +352,21 @@ class TenantMirror:
         return [f"only here: bundle {name!r}; --reconcile deletes it" for name in surplus]
 
     def _verify_rows(self, snapshot: PermifySnapshot, rules: VersionRules, *, pace: JobPace) -> SetComparison:
-        """Compare the rows, and repair the differences if reconciling.
-
-        One comparison finds a bounded number of differences, so the repair repeats while that makes progress.
-        """
+        """Compare the rows, and repair the differences if reconciling."""
         if not self._options.reconciles:
             return pace.repeat_if_expired(lambda: self._compare(snapshot, rules, reader=self._node.paced(pace)))
         self._refused_bans.clear()
         # A repair may revoke access, so nothing that it waits for gives way.
         writer = BatchWriter(self._node, rules.version_for)
-        found = self._compare(snapshot, rules, reader=self._node)
-        while not found.is_equal:
-            # A rename may have begun since the schemas were read.
-            if renames_in(read_versions(self._node)) != rules.renames:
-                raise UnusableFile("a rename has started or ended here during the run; run the command again")
-            self._repair(found, writer)
-            before = found
-            found = self._compare(snapshot, rules, reader=self._node)
-            if before.is_complete or found == before:
-                break
-        return found
+        # The order of a repair needs all differences, or a grant could precede a ban that is found later.
+        found = self._compare(snapshot, rules, reader=self._node, finds_all=True)
+        if found.is_equal:
+            return found
+        # A rename may have begun since the schemas were read.
+        if renames_in(read_versions(self._node)) != rules.renames:
+            raise UnusableFile("a rename has started or ended here during the run; run the command again")
+        self._repair(found, writer)
+        return self._compare(snapshot, rules, reader=self._node)
 
     def _changes(self, found: SetComparison) -> Iterator[PhaseChanges]:
         # An attribute with another value is both missing and surplus. Writing it is enough, and leaves no gap.
@@ -364,20 +375,23 @@ class TenantMirror:
         return self._order.in_phases(map(without_times, surplus), found.missing)
 
     def _repair(self, found: SetComparison, writer: BatchWriter) -> None:
-        for deleted, written in self._changes(found):
+        for number, changes in enumerate(self._changes(found)):
+            deleted, written = self._mixed_change().copy(changes) if number == RepairPhase.MIXED else changes
             for start in range(0, len(deleted), BATCH_SIZE):
                 writer.delete(deleted[start : start + BATCH_SIZE])
-            self.deleted += len(deleted)
+            self.deleted += len(changes.deleted)
+            self.written += len(changes.written)
             for start in range(0, len(written), BATCH_SIZE):
-                batch = written[start : start + BATCH_SIZE]
-                refused = writer.write(batch).refused
-                self.written += len(batch) - len(refused)
+                refused = writer.write(written[start : start + BATCH_SIZE]).refused
+                self.written -= len(refused)
                 self._refused_bans.update(filter(self._order.may_be_meant_as_ban, refused))
             if self._holds_back:
                 return
 
-    def _compare(self, snapshot: PermifySnapshot, rules: VersionRules, *, reader: NodeClient) -> SetComparison:
-        """Compare Permify's rows, except the rejected ones, with all that the node has."""
+    def _compare(
+        self, snapshot: PermifySnapshot, rules: VersionRules, *, reader: NodeClient, finds_all: bool = False
+    ) -> SetComparison:
+        """Compare Permify's rows, except the rejected ones, with all that the node has; see ``compare``."""
         token = current_snap_token(self._node)
 
         def admitted() -> Iterator[DataItem]:
@@ -388,7 +402,8 @@ class TenantMirror:
                 else:
                     yield item
 
-        return compare(admitted, lambda: read_items(reader, DataPattern(), snap_token=token, page_size=_PAGE_SIZE))
+        stored = partial(read_items, reader, DataPattern(), snap_token=token, page_size=_PAGE_SIZE)
+        return compare(admitted, stored, finds_all=finds_all)
 
 
 class _StoppableSource:

@@ -10,8 +10,9 @@ apart. So a difference that the first full comparison finds is only a candidate.
    If it no longer has what we wrote and Ringward still does, write its present value, and verify that in turn.
 
 If the schema has bans, a repair takes the candidates in the phases of ``write_order.py``. A batch has the candidates of
-one phase, and is written only when the batch before it is. Once a row that may be a ban is refused, only the changes of
-the first phase are still made. Corrections always are, since they restore what the application wrote.
+one phase, and is written only when the batch before it is. The mixed rows normally are one batch and one transaction.
+If that fails, or a row that may be a ban is refused, only the changes of the first phase are still made. Corrections
+always are, since they restore what the application wrote.
 """
 
 from __future__ import annotations
@@ -25,10 +26,12 @@ from itertools import chain, groupby, islice
 from typing import NamedTuple
 
 from ringward.schema.dependencies import MemberKind
+from ringward.sdk.errors import TooLarge
 from ringward.sdk.rows import Comparison, Difference, StoredRows, comparison
+from ringward.tools.transfer.bans.mixed_change import MAX_ROWS, TOO_MANY_ROWS, MixedChange
+from ringward.tools.transfer.bans.write_order import RepairPhase, WriteOrder
 from ringward.tools.transfer.reconcile.ended_grants import EndedGrants
 from ringward.tools.transfer.reconcile.sides import AMBIGUOUS, INVALID, ApplicationSide, TenantSide
-from ringward.tools.transfer.write_order import RepairPhase, WriteOrder
 
 MAX_DELETIONS = 1000
 
@@ -75,7 +78,8 @@ class ReconcileReport:
         differing: Items that both have, with different values.
         refused: Rows that cannot be stored or repaired.
         rejected_bans: Those of them that may be bans, and are not in effect as the application has them.
-        held_back: Changes that were not made because of those.
+        split_reason: Why the mixed rows could not change in one transaction; empty if they could.
+        held_back: Changes that were not made because of either.
         unsettled: Differences that kept changing.
         has_written: Whether a write was sent.
     """
@@ -86,6 +90,7 @@ class ReconcileReport:
     differing: int = 0
     refused: int = 0
     rejected_bans: int = 0
+    split_reason: str = ""
     held_back: int = 0
     unsettled: int = 0
     has_written: bool = False
@@ -96,6 +101,7 @@ class _RepairBatch(NamedTuple):
 
     Attributes:
         due_at: When the settle time is over.
+        is_atomic: Whether they must be written in one transaction.
         is_written: Whether the wanted values were written, so that the next step verifies rather than confirms.
         is_correction: Whether that write corrected an earlier one, so that the differences are not counted.
         round: The number of the attempt, which grows each time the rows have changed again.
@@ -103,6 +109,7 @@ class _RepairBatch(NamedTuple):
 
     due_at: float
     differences: Sequence[Difference]
+    is_atomic: bool = False
     is_written: bool = False
     is_correction: bool = False
     round: int = 1
@@ -114,6 +121,7 @@ class Reconciler:
     Args:
         on_difference: Called for each difference that is counted.
         on_problem: Called with a message for each row that is refused or unsettled.
+        mixed: Decides whether the mixed rows need one transaction.
         ended: Finds the grants that a repair must not write again; with None, it writes them.
         after_read: Called after each read of the tenant; see ``TenantSide``.
     """
@@ -126,6 +134,7 @@ class Reconciler:
         *,
         on_difference: Callable[[Difference], object],
         on_problem: Callable[[str], object],
+        mixed: MixedChange,
         ended: EndedGrants | None = None,
         after_read: Callable[[], object] = lambda: None,
         clock: Callable[[], float] = time.monotonic,
@@ -136,6 +145,7 @@ class Reconciler:
         self._stored = stored
         self._tenant = TenantSide(stored, application.declared, new_names=application.new_names, after_read=after_read)
         self._order = WriteOrder(application.schema)
+        self._mixed = mixed
         self._ended = ended
         self._options = options
         self._on_difference = on_difference
@@ -204,21 +214,33 @@ class Reconciler:
                 " several, name the others with --with-shard; if the rows are really gone, pass --allow-mass-deletion"
             )
 
-    def _in_order(self, candidates: Comparison) -> Iterator[Sequence[Difference]]:
+    def _in_order(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
         """Yield the candidates in batches, in the order in which to repair them."""
         # Without bans, the changes of an entity stay together, so that replacing its owner leaves no gap.
         for phase in RepairPhase if self._options.repair and self._order.has_bans else (None,):
-            own = (each for each in candidates if each.wanted != INVALID and phase in (None, self._phase_of(each)))
-            while found := [*islice(own, _BATCH_SIZE)]:
-                yield found
+            is_atomic = phase is RepairPhase.MIXED and self._needs_transaction(self._of_phase(candidates, phase))
+            own = self._of_phase(candidates, phase)
+            while found := [*islice(own, MAX_ROWS + 1 if is_atomic else _BATCH_SIZE)]:
+                yield _RepairBatch(due_at, found, is_atomic)
+
+    def _of_phase(self, candidates: Comparison, phase: RepairPhase | None) -> Iterator[Difference]:
+        return (each for each in candidates if each.wanted != INVALID and phase in (None, self._phase_of(each)))
+
+    def _needs_transaction(self, mixed: Iterable[Difference]) -> bool:
+        for each in mixed:
+            member = [(each.entity_type, each.name)]
+            is_addition = each.subject_type and each.stored is None  # a value replaces at least the default
+            self._mixed.expect(1, added=_member_set_by(each), removed=() if is_addition else member)
+        self._finish_write()  # its revocations may leave nothing to grant
+        return self._mixed.needs_transaction()
 
     def _phase_of(self, found: Difference) -> RepairPhase:
         return self._order.phase_of((found.entity_type, found.name), is_added=not found.is_removal)
 
     def _batches(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
         """Yield the candidates in batches, interleaved with the earlier batches that wait for their next step."""
-        for found in self._in_order(candidates):
-            yield _RepairBatch(due_at, found)
+        for batch in self._in_order(candidates, due_at):
+            yield batch
             while self._waiting and (len(self._waiting) >= _MAX_WAITING or self._waiting[0].due_at <= self._clock()):
                 yield self._waiting.popleft()
         while self._writing or self._waiting:
@@ -245,11 +267,15 @@ class Reconciler:
             raise RepairRefused(f"rows vanished during the run, beyond --max-deletions {self._options.max_deletions}")
         confirmed = self._without_ended(confirmed, may_be_recent=batch.round > 1)
         self._finish_write()  # also if there is nothing to write, so that its verification is not put off
-        self._start_write(batch._replace(differences=self._without_held_back(confirmed), is_written=True), pool)
+        if batch.is_atomic:
+            self._write_atomically(batch, confirmed)
+        else:
+            self._start_write(batch._replace(differences=self._without_held_back(confirmed), is_written=True), pool)
 
     def _without_held_back(self, confirmed: list[Difference]) -> list[Difference]:
-        """Count the changes that a rejected ban makes unsafe, and return the others."""
-        if self._options.allow_rejected_bans or not self.report.rejected_bans:
+        """Count the changes that are unsafe since others were not made, and return the rest."""
+        lacks_bans = self.report.rejected_bans and not self._options.allow_rejected_bans
+        if not (lacks_bans or self.report.split_reason):
             return confirmed
         safe = [each for each in confirmed if self._phase_of(each) is RepairPhase.BAN_OR_REVOKE]
         self.report.held_back += len(confirmed) - len(safe)
@@ -313,16 +339,34 @@ class Reconciler:
         No key is in two batches, so the write cannot affect that read.
         """
 
-        def not_after(extra_s: float) -> float:
-            return time.time() + self._stored.timeout_s + extra_s
-
         def write(part: Sequence[Difference]) -> list[tuple[Difference, str]]:
-            return [*self._stored.repair(part, reason=self._options.reason, not_after=not_after)]
+            return [*self._stored.repair(part, reason=self._options.reason, not_after=self._not_after)]
 
         if batch.differences:
             self._finish_write()
             self.report.has_written = True
             self._writing = batch, pool.map(write, _whole_entities(batch.differences))
+
+    def _write_atomically(self, batch: _RepairBatch, confirmed: list[Difference]) -> None:
+        """Write the changes that the node accepts in one transaction, and queue them for verification."""
+        if len(batch.differences) > MAX_ROWS:
+            self.report.split_reason = TOO_MANY_ROWS
+        changes = self._without_held_back(confirmed)
+        changes = self._without_held_back(self._without_refused(changes, self._stored.refusals(changes)))
+        if not changes:
+            return
+        self.report.has_written = True
+        refusals = self._stored.repair(
+            changes, reason=self._options.reason, not_after=self._not_after, keeps="all", is_unlimited=True
+        )
+        try:
+            self.report.split_reason = next((reason for _, reason in refusals), "")
+        except TooLarge as error:
+            self.report.split_reason = str(error)
+        self._requeue(batch._replace(differences=self._without_held_back(changes), is_written=True))
+
+    def _not_after(self, extra_s: float) -> float:
+        return time.time() + self._stored.timeout_s + extra_s
 
     def _finish_write(self) -> None:
         """Wait for the write in the background, and queue what the node accepted for verification."""
@@ -330,10 +374,17 @@ class Reconciler:
             return
         batch, refusals = self._writing
         self._writing = None
-        refused = dict(chain.from_iterable(refusals))
+        accepted = self._without_refused(batch.differences, chain.from_iterable(refusals))
+        self._requeue(batch._replace(differences=accepted))
+
+    def _without_refused(
+        self, differences: Sequence[Difference], refusals: Iterable[tuple[Difference, str]]
+    ) -> list[Difference]:
+        """Report the node's refusals, and return the other differences."""
+        refused = dict(refusals)
         for each, reason in refused.items():
             self._refuse(f"{each}: {reason}", _member_set_by(each))
-        self._requeue(batch._replace(differences=[each for each in batch.differences if each not in refused]))
+        return [each for each in differences if each not in refused]
 
     def _requeue(self, batch: _RepairBatch) -> None:
         if batch.round > _MAX_ROUNDS:

@@ -2,7 +2,8 @@
 
 An import adds rows in *stages*: bans, then rows that can both deny and allow, then grants. A repair also deletes. It
 first makes the changes that only take access away, and last those that only give it. No order is safe among the rows
-that can do both, such as the members of groups of which some are viewers and others are blocked.
+that can do both, such as the members of groups of which some are viewers and others are blocked; ``mixed_change.py``
+changes those together.
 
 If it rejects a row that may be a ban, an import stops after its first stage, and a repair after its first phase.
 """

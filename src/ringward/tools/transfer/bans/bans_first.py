@@ -1,8 +1,9 @@
 """Imports a source in the stages of ``write_order.py``, by reading it once for each.
 
-The first reading writes the bans, and finds the rejected rows that may be bans. The second is left out if no row can
-both deny and allow. Only the last reading, which writes the grants, counts the rows, saves the rejected ones and
-advances the saved position. A resumed import skips the rows of the earlier stages by its journal.
+The first reading writes the bans, and finds the rejected rows that may be bans. The second writes the rows that can
+both deny and allow, if there are any, and normally in one transaction (``mixed_stage.py``). Only the last reading,
+which writes the grants, counts the rows, saves the rejected ones and advances the saved position. A resumed import
+skips the rows of the earlier stages by its journal.
 
 A row with items of several stages is written in parts. A schema without bans needs only the last reading.
 """
@@ -11,8 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Protocol
+from itertools import chain
+from typing import Protocol, cast
 
+from ringward.schema.restrictions import member_of
+from ringward.tools.transfer.bans.mixed_stage import MixedStage
+from ringward.tools.transfer.bans.write_order import Stage, WriteOrder
 from ringward.tools.transfer.import_log import ImportProgress
 from ringward.tools.transfer.importing import ProgressLog
 from ringward.tools.transfer.plain_rows import BlockSource, PlainBlock, PlainRows, blocks_of, keep_blocks
@@ -21,12 +26,13 @@ from ringward.tools.transfer.source import (
     ImportSource,
     Rejected,
     Row,
+    RowItem,
     RowPart,
     RowRules,
     SpanningCells,
+    Writable,
     has_ended,
 )
-from ringward.tools.transfer.write_order import Stage, WriteOrder
 
 _Parts = Iterator[Row | PlainBlock]
 
@@ -47,13 +53,16 @@ class StagedImport:
     Args:
         after: The position up to which all stages are known to be written.
         stops_at_rejected_ban: Whether ``write_bans`` writes nothing that may allow, once ``rejected_bans`` is not 0.
+        mixed: Writes the second stage; None in a dry run.
 
     Attributes:
         rejected_bans: The number of rejected rows that may be bans.
         first_rejected_ban: The line of one such row, and the reason.
     """
 
-    def __init__(self, order: WriteOrder, rules: RowRules, *, after: int, stops_at_rejected_ban: bool) -> None:
+    def __init__(
+        self, order: WriteOrder, rules: RowRules, mixed: MixedStage | None, *, after: int, stops_at_rejected_ban: bool
+    ) -> None:
         self.rejected_bans = 0
         self.first_rejected_ban = ""
         self._order = order
@@ -61,7 +70,9 @@ class StagedImport:
         self._stops_at_rejected_ban = stops_at_rejected_ban
         self._refused: dict[int, str] = {}  # why the node refused an item, by the position of its row
         self._logs = {stage: _StageLog(after, self._note_refused) for stage in (Stage.BANS, Stage.MIXED)}
+        self._mixed = mixed
         self._has_mixed = False
+        self._has_rows_without_effect = False  # among the mixed ones
 
     @property
     def written(self) -> int:
@@ -73,16 +84,27 @@ class StagedImport:
         """Whether no grant may be written."""
         return self._stops_at_rejected_ban and self.rejected_bans > 0
 
-    def write_bans(self, source: ImportSource, run: RunImport, *, is_cut: Callable[[], bool] = lambda: False) -> None:
+    def write_bans(
+        self,
+        source: ImportSource,
+        run: RunImport,
+        *,
+        is_cut: Callable[[], bool] = lambda: False,
+        uncut: ImportSource | None = None,
+    ) -> None:
         """Write all items that may be bans.
 
         Args:
             is_cut: Returns whether the source has ended early.
+            uncut: The same rows as those of such a source, without an early end.
         """
         if not self._order.has_bans:
             return
         self._write_stage(Stage.BANS, source, run)
-        if self._has_mixed and not (self.is_stopped or is_cut()):
+        if self.is_stopped or is_cut():
+            return
+        is_committed = self._commit_mixed(uncut or source, run)
+        if self._has_mixed and not is_committed:
             self._write_stage(Stage.MIXED, source, run)
 
     def write_grants(self, source: ImportSource, run: RunImport, log: ProgressLog) -> None:
@@ -96,6 +118,44 @@ class StagedImport:
         run(selection, log, part_name(self._order, stage))
         log.progress.position = max(log.progress.position, selection.last)
 
+    def _commit_mixed(self, source: ImportSource, run: RunImport) -> bool:
+        """Write the second stage in one transaction if it needs one, and return whether that was done."""
+        if not (self._mixed and self._mixed.change.needs_transaction()):
+            return False
+        has_effect = self._mixed.change.has_effect
+        log = self._logs[Stage.MIXED]
+        part = part_name(self._order, Stage.MIXED)
+
+        def select(parts: _Parts, *, with_effect: bool) -> _Parts:
+            for row in chain.from_iterable(map(_rows_of, self._parts_of(Stage.MIXED, parts))):
+                if all(has_effect(cast("Writable", item)) for item in row.items) == with_effect:
+                    yield row
+                else:
+                    self._has_rows_without_effect |= with_effect
+
+        selection = _FilteredSource(source, partial(select, with_effect=True))
+        if not self._mixed.commit(selection, self._rules, log, part):
+            return False
+        if self._has_rows_without_effect:  # a copy has such rows, which need an older schema version
+            run(_FilteredSource(source, partial(select, with_effect=False)), log, part)
+        log.progress.position = max(log.progress.position, selection.last)
+        return True
+
+    def _expect_mixed(self, part: Row | PlainBlock) -> None:
+        """Take note of the mixed items of valid rows."""
+        self._has_mixed = True
+        if self._mixed is None:
+            return
+        if isinstance(part, PlainBlock):
+            rows = part.rows.where(self._is_mixed)
+            self._mixed.change.expect(len(rows), added=map(member_of, rows.samples.values()))
+        else:
+            for item in filter(self._is_mixed, part.items):
+                self._mixed.change.expect_write(cast("Writable", item))
+
+    def _is_mixed(self, item: RowItem) -> bool:
+        return self._order.stage_of(item) is Stage.MIXED
+
     def _parts_of(self, stage: Stage, parts: _Parts) -> _Parts:
         """Yield the items of a stage before the grants, from the rows that are not rejected."""
         stage_of = self._order.stage_of
@@ -103,7 +163,8 @@ class StagedImport:
         is_first = stage is Stage.BANS
         for row in keep_blocks(parts, self._has_no_rejection):
             if isinstance(row, PlainBlock):
-                self._has_mixed |= Stage.MIXED in map(stage_of, row.rows.samples.values())
+                if is_first and any(map(self._is_mixed, row.rows.samples.values())):
+                    self._expect_mixed(row)
                 yield row.where(lambda item: stage_of(item) is stage)
                 continue
             stages = [*map(stage_of, row.items)]
@@ -113,8 +174,8 @@ class StagedImport:
                 if is_first and self._may_hold_ban(row):
                     self._note_rejected_ban(row, fault)
                 continue
-            if Stage.MIXED in stages:
-                self._has_mixed = True
+            if is_first and Stage.MIXED in stages:
+                self._expect_mixed(row)
             if stage in stages and row.position not in self._refused:
                 yield _part_of(row, stages, stage)
 
@@ -155,6 +216,10 @@ class StagedImport:
 def part_name(order: WriteOrder, stage: Stage) -> str:
     """Return the journal's name for the parts of rows in a stage; under other stages, a row has other parts."""
     return f"{stage.name.lower()} {order.digest}"
+
+
+def _rows_of(part: Row | PlainBlock) -> Sequence[Row]:
+    return part.rows if isinstance(part, PlainBlock) else (part,)
 
 
 def _part_of(row: Row, stages: Sequence[Stage], stage: Stage) -> Row:
