@@ -434,7 +434,7 @@ def _exceeded_limit(
     if deleted := candidates.mass_deletion(lambda each: each.entity in exempt):
         return (
             f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
-            " several, pass --shard (shard=True); if the rows are really gone, --allow-mass-deletion"
+            " several, pass --shard (shard=True); if the deletions are intended, --allow-mass-deletion"
             " (allow_mass_deletion=True)"
         )
     return ""

@@ -211,7 +211,7 @@ class Reconciler:
         if deleted := candidates.mass_deletion(is_exempt):
             raise RepairRefused(
                 f"the repair would delete {deleted}; check the database and the tenant. If the database is one of"
-                " several, name the others with --with-shard; if the rows are really gone, pass --allow-mass-deletion"
+                " several, name the others with --with-shard; if the deletions are intended, pass --allow-mass-deletion"
             )
 
     def _in_order(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
