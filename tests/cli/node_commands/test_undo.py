@@ -245,3 +245,9 @@ def test_a_wildcard_without_its_erased_ban_needs_the_option(ringward, monkeypatc
     assert stored(ringward) == set()
     ringward(*undo, "--yes", "--allow-missing-bans")
     assert stored(ringward) == {everyone}
+
+
+@pytest.mark.parametrize("option", ["--request-id", "--caller"])
+def test_a_second_value_is_refused(run, option):
+    result = run("undo", f"{option}=a", f"{option}=b", "--yes")
+    assert (result.exit_code, "more than once" in result.stderr) == (2, True)

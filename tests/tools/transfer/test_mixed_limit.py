@@ -45,3 +45,10 @@ def test_neither_they_nor_the_grants_are_written(empty, command):
     assert SPLIT in report
     assert "server.max_request_memory" in report
     assert stored(empty) == [OLD]
+
+
+@pytest.mark.parametrize("command", [importing, repairing])
+def test_they_go_in_batches_if_nothing_is_granted_yet(empty, command):
+    empty("schema", "write", "-", stdin=SCHEMA)
+    assert "write no grants there" in empty(*command()).stderr
+    assert len(stored(empty)) > len(ROWS)

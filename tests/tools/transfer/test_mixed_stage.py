@@ -36,8 +36,8 @@ def transactions(monkeypatch):
     found = []
     commit = MixedChange.commit
     monkeypatch.setattr(MixedChange, "commit", lambda self, rows: found.append([*map(str, rows)]) or commit(self, rows))
-    for module in (mixed_change, mixed_stage):
-        monkeypatch.setattr(module, "FEW_ROWS", 2)
+    monkeypatch.setattr(mixed_change, "_MANY_ROWS", 2)
+    monkeypatch.setattr(mixed_stage, "_FEW_ROWS", 2)
     return found
 
 
@@ -74,12 +74,19 @@ def test_the_transaction_shortens_no_period(live):
     assert stored(live) == sorted([*CROSSED, BOTH[0], f"{BOTH[1]} {ENDING}"])
 
 
+def test_the_rows_share_a_transaction_even_if_nothing_is_granted(tenant, transactions):
+    tenant("import", file(lines(*BOTH)))
+    assert transactions == [[*BOTH]]
+
+
 def test_many_rows_go_in_batches_as_long_as_nothing_is_granted(tenant, transactions):
     rows = file(lines(*CROSSED, *BOTH, *members(3)))
     with sheds_opened() as opened:
         with interrupted(after=4):
             tenant("import", rows, "--calls=1", code=130)
-        assert "9 read, 9 written" in tenant("import", rows, "--calls=1").stderr
+        report = tenant("import", rows, "--calls=1").stderr
+    assert "9 read, 9 written" in report
+    assert "write no grants there" in report
     assert (opened, transactions, len(stored(tenant))) == (set(), [], 9)
 
 
@@ -143,3 +150,19 @@ def test_a_restore_keeps_the_mixed_rows_of_an_older_schema_version(empty, transa
     empty("data", "delete", "crew", "--yes")
     assert "7 read, 7 written" in empty("import", "all.jsonl").stderr
     assert (transactions, stored(empty)) == ([[*BOTH]], sorted([*CROSSED, *rows]))
+
+
+@pytest.mark.parametrize("rows", [BOTH, (GRANT.replace(":c", ":a"), "shed:a#barred@user:zoe")])
+def test_the_old_names_of_a_rename_keep_their_stages(live, rows):
+    renamed = SCHEMA.replace("not barred", "not banned").replace("#member", "#hand")
+    renamed = renamed.replace("member @user", "hand @user renamed from member")
+    live(
+        "schema",
+        "write",
+        "-",
+        stdin=renamed.replace("barred @user @crew#hand", "banned @user @crew#hand renamed from barred"),
+    )
+    with sheds_opened() as opened:
+        live("import", file(lines(*rows)), "--calls=1")
+    assert not opened
+    assert {*rows} < {*stored(live)}

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 import click
@@ -55,12 +57,19 @@ def _selector(text: str) -> str:
     return text
 
 
-_SELECTOR = TextForm(_selector, "text")
+def _only_value(_context: click.Context, _option: click.Parameter, values: Sequence[str]) -> str | None:
+    # Click would keep the last value, and the user would take all their changes for undone.
+    if len(values) > 1:
+        raise click.BadParameter("it is given more than once; run an undo for each value, the newest first")
+    return values[0] if values else None
+
+
+_selector_option = partial(click.option, type=TextForm(_selector, "text"), multiple=True, callback=_only_value)
 
 
 @click.command(cls=ClientCommand, writes=True, epilog=_EPILOG, short_help="Take back changes of data.")
-@click.option("--request-id", type=_SELECTOR, metavar="ID", help="Changes by the calls with this x-request-id.")
-@click.option("--caller", type=_SELECTOR, metavar="NAME", help="Changes by this key or token subject.")
+@_selector_option("--request-id", metavar="ID", help="Changes by the calls with this x-request-id.")
+@_selector_option("--caller", metavar="NAME", help="Changes by this key or token subject.")
 @click.option("--since", type=TIME, metavar="TIME|DURATION", help="Changes from then on; 1h is an hour ago.")
 @click.option("--until", type=UNTIL, metavar="TIME|DURATION", help="Changes up to then; 0s is now.")
 @click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")

@@ -304,11 +304,12 @@ def _import_one(
             from_start = from_start or not can_resume(node, source.state)
             versions, definitions = restore_definitions(node, source.state, choice=given["schema"], is_dry_run=dry_run)
             rules = versions
-            target.schema = versions.latest
+            schema = versions.latest
         else:
             target.prepare(source, given["schema"], is_dry_run=dry_run)
             source.use_schema(target.schema, target.versions())
             rules = RowRules(target.schema)
+            schema = target.with_renames
             definitions = WrittenDefinitions(target.version_ids)
         # The progress of an unfinished import is saved under a digest of this text. It has the form that releases up
         # to 0.9.0 saved, so that their imports are resumed.
@@ -327,12 +328,12 @@ def _import_one(
         )
         if not given["keep_deletions"]:
             with source.warnings.muted():
-                run.verify_skipped_bans(source, rules, schema=target.schema, pace=given["pace"])
+                run.verify_skipped_bans(source, rules, schema=schema, pace=given["pace"])
         # Under the export's own schema, a rejected ban had no effect at the source either.
         has_own_schema = isinstance(source, ExportFile) and given["schema"] != "keep"
         allows_rejected_bans = given["allow_rejected_bans"] or has_own_schema
         wanted = WriteOptions(given["calls"], given["pace"], dry_run, allows_rejected_bans, given["allow_split_bans"])
-        stages = _write_rows(run, source, rules, wanted, schema=target.schema, on_progress=on_progress)
+        stages = _write_rows(run, source, rules, wanted, schema=schema, on_progress=on_progress)
     except UnusableFile as error:
         if run and run.written and not dry_run:
             warn("the import stopped midway; the earlier rows that it has written stay")

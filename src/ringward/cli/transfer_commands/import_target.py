@@ -30,12 +30,15 @@ class ImportTarget:
 
     Attributes:
         schema: The tenant's latest schema, compiled here; None before ``prepare``, or if its text cannot be recovered.
+            It declares both names of a rename.
+        with_renames: That schema with its clauses instead, which tell that an old name is a ban too.
         version_ids: The schema versions that ``prepare`` has found or written.
         has_bans: Whether a row may be a ban under that schema; False before ``prepare``.
     """
 
     def __init__(self, node: NodeClient) -> None:
         self.schema: CompiledSchema | None = None
+        self.with_renames: CompiledSchema | None = None
         self.version_ids: list[str] = []
         self.has_bans = False
         self._node = node
@@ -67,11 +70,12 @@ class ImportTarget:
         except NotPrintable:
             text = ""
         schemas = () if choice == "keep" else source.schemas()
+        replaced = read_latest_version(self._node) if text or schemas else None
+        before = _compiled(replaced.text) if replaced and may_rename(replaced.text) else None
+        self.with_renames = before
         if schemas:
-            latest = _compiled(schemas[-1])
+            latest = self.with_renames = _compiled(schemas[-1])
             # Compare the printed forms, so that comments and layout make no difference.
-            replaced = read_latest_version(self._node)
-            before = _compiled(replaced.text) if replaced and may_rename(replaced.text) else None
             # The printed form has both names of a rename, and no clause.
             has_same_renames = latest.renames == (before.renames if before else ())
             if print_definition(schema_to_proto(latest)) != text or not has_same_renames:
@@ -94,6 +98,7 @@ class ImportTarget:
             give_up(*causes, problem, code=FAILED)
         if text and self.schema is None:
             self.schema = _compiled(text)
+        self.with_renames = self.with_renames or self.schema
         self.has_bans = WriteOrder(self.schema).has_bans
 
 

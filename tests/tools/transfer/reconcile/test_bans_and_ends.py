@@ -204,7 +204,7 @@ def test_too_many_mixed_rows_hold_back_the_grants(ringward, repair, monkeypatch)
 
 
 def test_many_mixed_rows_go_in_batches_as_long_as_nothing_is_granted(ringward, repair, monkeypatch):
-    monkeypatch.setattr(mixed_change, "FEW_ROWS", 1)
+    monkeypatch.setattr(mixed_change, "_MANY_ROWS", 1)
     monkeypatch.setattr(reconciling, "MAX_ROWS", 1)
     repair(*IN_BOTH, templates=MEMBERS)
     assert stored(ringward) == [*BOTH]

@@ -5,7 +5,7 @@ both deny and allow, if there are any, and normally in one transaction (``mixed_
 which writes the grants, counts the rows, saves the rejected ones and advances the saved position. A resumed import
 skips the rows of the earlier stages by its journal.
 
-A row with items of several stages is written in parts. A schema without bans needs only the last reading.
+A row with items of several stages is written in parts. A schema without bans and switches needs only the last reading.
 """
 
 from __future__ import annotations
@@ -15,7 +15,9 @@ from functools import partial
 from itertools import chain
 from typing import Protocol, cast
 
-from ringward.schema.restrictions import member_of
+from ringward.model.attributes import EntityAttribute
+from ringward.schema.restrictions import is_default, member_of
+from ringward.tools.client.change_request import PatternChange
 from ringward.tools.transfer.bans.mixed_stage import MixedStage
 from ringward.tools.transfer.bans.write_order import Stage, WriteOrder
 from ringward.tools.transfer.import_log import ImportProgress
@@ -71,6 +73,7 @@ class StagedImport:
         self._refused: dict[int, str] = {}  # why the node refused an item, by the position of its row
         self._logs = {stage: _StageLog(after, self._note_refused) for stage in (Stage.BANS, Stage.MIXED)}
         self._mixed = mixed
+        self._switched_off: set[EntityAttribute] = set()  # by their last value, which an earlier one must not replace
         self._has_mixed = False
         self._has_rows_without_effect = False  # among the mixed ones
 
@@ -98,7 +101,7 @@ class StagedImport:
             is_cut: Returns whether the source has ended early.
             uncut: The same rows as those of such a source, without an early end.
         """
-        if not self._order.has_bans:
+        if not self._order.has_stages:
             return
         self._write_stage(Stage.BANS, source, run)
         if self.is_stopped or is_cut():
@@ -109,7 +112,7 @@ class StagedImport:
 
     def write_grants(self, source: ImportSource, run: RunImport, log: ProgressLog) -> None:
         """Write the other items, and record the outcome of every row in the log."""
-        rest = _FilteredSource(source, self._rest_of) if self._order.has_bans else source
+        rest = _FilteredSource(source, self._rest_of) if self._order.has_stages else source
         run(rest, log, part_name(self._order, Stage.GRANTS))
 
     def _write_stage(self, stage: Stage, source: ImportSource, run: RunImport) -> None:
@@ -154,11 +157,25 @@ class StagedImport:
                 self._mixed.change.expect_write(cast("Writable", item))
 
     def _is_mixed(self, item: RowItem) -> bool:
-        return self._order.stage_of(item) is Stage.MIXED
+        return self._stage_of(item) is Stage.MIXED
+
+    def _stage_of(self, item: RowItem) -> Stage:
+        if isinstance(item, PatternChange) and self._mixed and self._mixed.replaces(item):
+            return Stage.MIXED  # another condition may hold both more and less often
+        return self._order.stage_of(item)
+
+    def _last_stage_of(self, item: RowItem) -> Stage:
+        """Return the stage that writes an item, or the later value that replaces it."""
+        return Stage.BANS if self._order.switch_of(item) in self._switched_off else self._stage_of(item)
+
+    def _note_switches(self, row: Row) -> None:
+        for item in row.items:
+            if switch := self._order.switch_of(item):
+                (self._switched_off.add if is_default(item) else self._switched_off.discard)(switch)
 
     def _parts_of(self, stage: Stage, parts: _Parts) -> _Parts:
         """Yield the items of a stage before the grants, from the rows that are not rejected."""
-        stage_of = self._order.stage_of
+        stage_of = self._stage_of
         fault_of = self._rules.fault_of
         is_first = stage is Stage.BANS
         for row in keep_blocks(parts, self._has_no_rejection):
@@ -174,6 +191,8 @@ class StagedImport:
                 if is_first and self._may_hold_ban(row):
                     self._note_rejected_ban(row, fault)
                 continue
+            if is_first:
+                self._note_switches(row)
             if is_first and Stage.MIXED in stages:
                 self._expect_mixed(row)
             if stage in stages and row.position not in self._refused:
@@ -181,7 +200,7 @@ class StagedImport:
 
     def _rest_of(self, parts: _Parts) -> _Parts:
         """Yield every row, without the items that are written."""
-        stage_of = self._order.stage_of
+        stage_of = self._last_stage_of
         for row in keep_blocks(parts, self._has_no_rejection):
             if isinstance(row, PlainBlock):
                 yield row.where(lambda item: stage_of(item) is Stage.GRANTS)

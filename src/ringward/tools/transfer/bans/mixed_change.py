@@ -1,18 +1,19 @@
 """Changes the *mixed* rows, which can both deny and allow, so that no check gains by seeing only some of the changes.
 
-No order is safe among such rows, so they change in one transaction. A transaction has a limit, and delays the tenant's
-other writes. So many rows still go in batches if nothing can be granted yet, as during the first import into a tenant.
+No order is safe among such rows, so they change in one transaction. If they are too many for that, they go in batches
+only if the tenant grants nothing yet that they affect, as during its first import. Otherwise the command stops.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Sequence
 from functools import partial
 
 import grpc
 from google.protobuf.message import Message
 
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
@@ -30,8 +31,9 @@ from ringward.tools.transfer.bans.write_order import PhaseChanges
 from ringward.tools.transfer.source import RowRules, Writable, are_permanent
 from ringward.tools.transfer.writing import REFUSALS, copying, write_items
 
-FEW_ROWS = 10_000
-"""A transaction of so many rows takes about a second, which is less than the search for a way around it may take."""
+_log = logging.getLogger(__name__)
+
+_MANY_ROWS = 300_000  # about what a node takes by default
 
 MAX_ROWS = 1_000_000
 """The most rows that a command holds in memory for one transaction."""
@@ -67,7 +69,8 @@ class MixedChange:
         self.size = 0
         self._schema = schema
         self._rules = RowRules(schema)
-        self._allows_split = allows_split
+        self.allows_split = allows_split
+        self._has_warned = False
         self._added: set[MemberKind] = set()
         self._removed: set[MemberKind] = set()
 
@@ -84,13 +87,17 @@ class MixedChange:
 
     def needs_transaction(self) -> bool:
         """Return whether to ``commit`` the expected changes, instead of making them in batches."""
-        if self._allows_split or self.size <= 1:
+        if self.allows_split or self.size <= 1:
             return False
-        return self.size <= FEW_ROWS or not self._is_split_safe()
+        return self.size <= _MANY_ROWS or not self.may_split()
 
     def has_effect(self, item: Writable) -> bool:
         """Return whether the latest schema version uses an item. Any other is no part of the transaction."""
         return not self._rules.fault_of(item)
+
+    def key_of(self, item: Attribute) -> EntityAttribute:
+        """Return the key of an attribute, which is the same under both names of a rename."""
+        return (self._schema.new_names.attribute(item) if self._schema else item).key
 
     def commit(self, items: Sequence[Writable]) -> str | None:
         """Write at least one item as an import does, but in one transaction, and return its snap token.
@@ -100,13 +107,12 @@ class MixedChange:
         try:
             if len(items) > MAX_ROWS:
                 raise CallFailed(TOO_MANY_ROWS, grpc.StatusCode.OUT_OF_RANGE)
-            return self._send(
-                [*{item.key if isinstance(item, Attribute) else id(item): item for item in items}.values()]
-            )
+            last = {self.key_of(item) if isinstance(item, Attribute) else id(item): item for item in items}
+            return self._send([*last.values()])
         except CallFailed as error:
             if error.code not in (*REFUSALS, grpc.StatusCode.UNIMPLEMENTED):
                 raise
-            if self._is_split_safe():
+            if self.may_split():
                 return None
             raise CallFailed(split_refusal(str(error)), grpc.StatusCode.FAILED_PRECONDITION) from error
 
@@ -157,8 +163,21 @@ class MixedChange:
                 raise
             return write_items(caller, tenant, plain, only_adds=True)  # all that Permify offers
 
-    def _is_split_safe(self) -> bool:
-        """Return whether the permissions that the changes can both grant and deny allow nothing in any case."""
+    def may_split(self) -> bool:
+        """Return whether batches may replace the transaction, and warn if so."""
+        if not self._grants_nothing():
+            return False
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning(
+                f"{self.size} rows that can both deny and allow access cannot share a transaction. They go in batches,"
+                f" since tenant {self.node.tenant!r} grants nothing yet that they affect. Until the command has"
+                " finished, write no grants there, and pass none to checks as context"
+            )
+        return True
+
+    def _grants_nothing(self) -> bool:
+        """Return whether no stored or expected row can satisfy a permission that the changes both grant and deny."""
         schema = self._schema
         # During a rename, rows may be stored under another name than the one that is read here.
         if schema is None or schema.new_names.names:

@@ -8,13 +8,15 @@ from typing import cast
 
 from ringward.model.attributes import Attribute
 from ringward.tools.client.change_request import PatternChange
-from ringward.tools.transfer.bans.mixed_change import FEW_ROWS, MAX_ROWS, MixedChange
+from ringward.tools.transfer.bans.mixed_change import MAX_ROWS, MixedChange
 from ringward.tools.transfer.bans.stored_states import StoredStates
 from ringward.tools.transfer.batches import chunks_of
 from ringward.tools.transfer.importing import BATCH_SIZE, ProgressLog
 from ringward.tools.transfer.journal import BatchJournal
 from ringward.tools.transfer.plain_rows import BlockSource
 from ringward.tools.transfer.source import Row, RowRules, Writable
+
+_FEW_ROWS = 10_000  # writing so many again takes about a second, and reading the stored ones may take longer
 
 
 class MixedStage:
@@ -35,6 +37,11 @@ class MixedStage:
         self.is_committed = False
         self._journal = journal
         self._also = also
+        self._stored = StoredStates(change.node)
+
+    def replaces(self, change: PatternChange) -> bool:
+        """Return whether a row with a condition replaced anything when it was first asked about."""
+        return not self.change.allows_split and self._stored.is_replaced_by(change)
 
     def commit(self, source: BlockSource, rules: RowRules, log: ProgressLog, part: str) -> bool:
         """Write the rows after the log's position, and return False if they are left to batches.
@@ -53,7 +60,7 @@ class MixedStage:
                 refused.extend(chunk.rejected)
                 yield from chunk.rows
 
-        needed = self._without_stored(unsent()) if self.change.size > FEW_ROWS else unsent()
+        needed = self._without_stored(unsent()) if self.change.size > _FEW_ROWS else unsent()
         rows = [*islice(needed, MAX_ROWS + 1)]
         if items := [*self._also, *(cast("Writable", item) for row in rows for item in row.items)]:
             if (token := self.change.commit(items)) is None:
@@ -66,15 +73,15 @@ class MixedStage:
 
     def _without_stored(self, rows: Iterable[Row]) -> Iterator[Row]:
         """Yield the rows that change something, so that a large file can be imported again."""
-        stored = StoredStates(self.change.node)
         replaced: set[object] = set()  # the attributes with a new value, after which the stored one is a change too
 
         def changes(item: Writable) -> bool:
             if isinstance(item, PatternChange):
-                return True
-            return item.key in replaced or not stored.includes(item)
+                return self.replaces(item) or not all(map(self._stored.has_key, item.write))
+            is_replaced = isinstance(item, Attribute) and self.change.key_of(item) in replaced
+            return is_replaced or not self._stored.includes(item)
 
         for row in rows:
             if any(changes(cast("Writable", item)) for item in row.items):
-                replaced.update(item.key for item in row.items if isinstance(item, Attribute))
+                replaced.update(self.change.key_of(item) for item in row.items if isinstance(item, Attribute))
                 yield row

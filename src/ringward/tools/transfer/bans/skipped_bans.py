@@ -34,7 +34,7 @@ class SkippedBans:
     def __init__(self, node: NodeClient, schema: CompiledSchema | None) -> None:
         self.gone: dict[RowKey, DataItem] = {}
         self.changed: dict[RowKey, DataItem] = {}
-        self._exclusions = Restrictions(schema) if schema else None
+        self._bans = Restrictions(schema).stored_bans() if schema else None
         self._stored = StoredStates(node)
 
     def compare(self, rows: Iterable[Row]) -> None:
@@ -46,7 +46,7 @@ class SkippedBans:
                     self._compare(item)
 
     def _may_deny(self, item: DataItem) -> bool:
-        return self._exclusions is None or self._exclusions.may_deny(member_of(item))
+        return self._bans is None or member_of(item) in self._bans
 
     def _compare(self, item: DataItem) -> None:
         if isinstance(item, Attribute):  # its last value counts

@@ -1,9 +1,9 @@
 """Orders the writes of an import or a repair, so that no state in between allows what the last one denies.
 
-An import adds rows in *stages*: bans, then rows that can both deny and allow, then grants. A repair also deletes. It
-first makes the changes that only take access away, and last those that only give it. No order is safe among the rows
-that can do both, such as the members of groups of which some are viewers and others are blocked; ``mixed_change.py``
-changes those together.
+An import adds rows in *stages*: bans, then rows that can both deny and allow, then grants. A *switch* is a boolean
+attribute that can only allow, so its value false counts as a ban. A repair also deletes. It first makes the changes
+that only take access away, and last those that only give it. No order is safe among the rows that can do both, such as
+the members of groups of which some are viewers and others are blocked; ``mixed_change.py`` changes those together.
 
 If it rejects a row that may be a ban, an import stops after its first stage, and a repair after its first phase.
 """
@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import Attribute, AttributeKind, EntityAttribute
 from ringward.model.periods import Relationship
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.dependencies import MemberKind
@@ -54,14 +54,17 @@ class WriteOrder:
 
     Args:
         schema: The tenant's latest. If that is unknown, every row may both deny and allow.
+        replaces_values: False if no attribute is stored or given twice, so that switches need no order.
 
     Attributes:
-        has_bans: Whether any row may be a ban. If not, an import has only one stage.
+        has_bans: Whether any row may be a ban.
+        has_stages: Whether an import has more than one stage.
         digest: Changes with the stages, and is the same in all processes.
     """
 
-    def __init__(self, schema: CompiledSchema | None) -> None:
+    def __init__(self, schema: CompiledSchema | None, *, replaces_values: bool = True) -> None:
         self._stages: dict[MemberKind, Stage] = {}
+        self._switches: dict[MemberKind, str] = {}  # each with its new name, which differs during a rename
         # A name that the latest version lacks has no effect on checks.
         self._undeclared = Stage.GRANTS if schema else Stage.MIXED
         if schema:
@@ -72,9 +75,15 @@ class WriteOrder:
             self._stages = dict.fromkeys((*stored, *schema.new_names.names), Stage.GRANTS)
             for kind in restrictions.stored_bans():
                 self._stages[kind] = Stage.BANS if restrictions.only_denies(kind) else Stage.MIXED
+            for (entity_type, name), stage in self._stages.items():
+                new_name = schema.new_names.name(entity_type, name)
+                attributes = schema.entities[entity_type].attributes
+                if replaces_values and stage is Stage.GRANTS and attributes.get(new_name) is AttributeKind.BOOLEAN:
+                    self._switches[entity_type, name] = new_name
         early = sorted((kind, int(stage)) for kind, stage in self._stages.items() if stage is not Stage.GRANTS)
         self.has_bans = bool(early) or schema is None
-        self.digest = f"{zlib.crc32(ascii(early).encode()):08x}"
+        self.has_stages = self.has_bans or bool(self._switches)
+        self.digest = f"{zlib.crc32(ascii([*early, *sorted(self._switches)]).encode()):08x}"
 
     def stage_of(self, item: RowItem) -> Stage:
         """Return the stage of an item; the last one if it cannot be written."""
@@ -84,9 +93,17 @@ class WriteOrder:
         if isinstance(item, PatternChange):
             return self.stage_of(item.write[0])  # the other rows hold its condition
         if isinstance(item, Attribute):
+            if is_default(item) and self.switch_of(item):
+                return Stage.BANS
             # A value replaces the stored one, so it may lift a ban. All values share a stage, since the last counts.
             return max(self._stages.get(member_of(item), self._undeclared), Stage.MIXED)
         return Stage.GRANTS
+
+    def switch_of(self, item: RowItem) -> EntityAttribute | None:
+        """Return the switch that an item sets, if any."""
+        if isinstance(item, Attribute) and (name := self._switches.get(member_of(item))):
+            return EntityAttribute(item.entity_type, item.entity_id, name)
+        return None
 
     def phase_of(self, kind: MemberKind, *, is_added: bool) -> RepairPhase:
         """Return the phase of a change.

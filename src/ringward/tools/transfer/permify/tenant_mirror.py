@@ -254,7 +254,8 @@ class TenantMirror:
         if self._stages is None:
             mixed = None if self._options.is_dry_run else MixedStage(self._mixed_change())
             after = self.log.progress.position
-            self._stages = StagedImport(self._order, rules, mixed, after=after, stops_at_rejected_ban=False)
+            order = WriteOrder(self._schema, replaces_values=self._filled_from is not snapshot)
+            self._stages = StagedImport(order, rules, mixed, after=after, stops_at_rejected_ban=False)
         self._stages.write_bans(source, run, is_cut=lambda: source.is_stopped, uncut=live)
         if not source.is_stopped:
             self._stages.write_grants(source, run, self.log)

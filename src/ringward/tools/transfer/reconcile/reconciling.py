@@ -9,10 +9,10 @@ apart. So a difference that the first full comparison finds is only a candidate.
    the application deletes its row. After the settle time that row has been committed, so read the application again.
    If it no longer has what we wrote and Ringward still does, write its present value, and verify that in turn.
 
-If the schema has bans, a repair takes the candidates in the phases of ``write_order.py``. A batch has the candidates of
-one phase, and is written only when the batch before it is. The mixed rows normally are one batch and one transaction.
-If that fails, or a row that may be a ban is refused, only the changes of the first phase are still made. Corrections
-always are, since they restore what the application wrote.
+A repair takes the candidates in the phases of ``write_order.py``. A batch has the candidates of one phase, and is
+written only when the batch before it is. The mixed rows normally are one batch and one transaction, and so is all of a
+small repair if the schema has no bans. If that fails, or a row that may be a ban is refused, only the changes of the
+first phase are still made. Corrections always are, since they restore what the application wrote.
 """
 
 from __future__ import annotations
@@ -216,8 +216,12 @@ class Reconciler:
 
     def _in_order(self, candidates: Comparison, due_at: float) -> Iterator[_RepairBatch]:
         """Yield the candidates in batches, in the order in which to repair them."""
-        # Without bans, the changes of an entity stay together, so that replacing its owner leaves no gap.
-        for phase in RepairPhase if self._options.repair and self._order.has_bans else (None,):
+        if self._options.repair and not self._order.has_bans:
+            found = [*islice(self._of_phase(candidates, None), _BATCH_SIZE + 1)]
+            if 1 < len(found) <= _BATCH_SIZE:  # so that replacing an owner leaves no gap
+                yield _RepairBatch(due_at, found, is_atomic=True)
+                return
+        for phase in RepairPhase if self._options.repair else (None,):
             is_atomic = phase is RepairPhase.MIXED and self._needs_transaction(self._of_phase(candidates, phase))
             own = self._of_phase(candidates, phase)
             while found := [*islice(own, MAX_ROWS + 1 if is_atomic else _BATCH_SIZE)]:
@@ -268,7 +272,7 @@ class Reconciler:
         confirmed = self._without_ended(confirmed, may_be_recent=batch.round > 1)
         self._finish_write()  # also if there is nothing to write, so that its verification is not put off
         if batch.is_atomic:
-            self._write_atomically(batch, confirmed)
+            self._write_atomically(batch, confirmed, pool)
         else:
             self._start_write(batch._replace(differences=self._without_held_back(confirmed), is_written=True), pool)
 
@@ -347,8 +351,8 @@ class Reconciler:
             self.report.has_written = True
             self._writing = batch, pool.map(write, _whole_entities(batch.differences))
 
-    def _write_atomically(self, batch: _RepairBatch, confirmed: list[Difference]) -> None:
-        """Write the changes that the node accepts in one transaction, and queue them for verification."""
+    def _write_atomically(self, batch: _RepairBatch, confirmed: list[Difference], pool: Executor) -> None:
+        """Write the changes that the node accepts in one transaction, or else in another safe way if there is one."""
         if len(batch.differences) > MAX_ROWS:
             self.report.split_reason = TOO_MANY_ROWS
         changes = self._without_held_back(confirmed)
@@ -360,10 +364,20 @@ class Reconciler:
             changes, reason=self._options.reason, not_after=self._not_after, keeps="all", is_unlimited=True
         )
         try:
-            self.report.split_reason = next((reason for _, reason in refusals), "")
+            reason = next((each for _, each in refusals), "")
         except TooLarge as error:
-            self.report.split_reason = str(error)
-        self._requeue(batch._replace(differences=self._without_held_back(changes), is_written=True))
+            reason = str(error)
+        written = batch._replace(differences=changes, is_written=True)
+        if not reason:
+            self._requeue(written)
+        elif not self._order.has_bans:
+            for phase in RepairPhase:
+                own = [each for each in changes if self._phase_of(each) is phase]
+                self._start_write(written._replace(differences=own), pool)
+        elif self._mixed.may_split():
+            self._start_write(written, pool)
+        else:
+            self.report.split_reason = reason
 
     def _not_after(self, extra_s: float) -> float:
         return time.time() + self._stored.timeout_s + extra_s
