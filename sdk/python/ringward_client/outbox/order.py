@@ -28,7 +28,6 @@ from .tables import (
     Transaction,
     marks_where,
     of_types,
-    places,
     qualified,
     unqualified,
 )
@@ -112,10 +111,9 @@ def read_order(
         left: The marks of those entities that it does not deliver.
     """
     names = [GATE, *(qualified(each, transaction.tenant) for each in entities)]
-    is_other = f"entity NOT IN ({places(names)})"
     rows = transaction.execute(
         f"SELECT * FROM (SELECT entity, changed_at FROM ringward_outbox WHERE {_IS_BLOCKING} AND {IS_OF_ENTITY}"
-        f" AND {is_other} ORDER BY due_at, changed_at LIMIT {_FEW}) AS blocking"
+        f" AND {_is_none_of(names)} ORDER BY due_at, changed_at LIMIT {_FEW}) AS blocking"
         f" UNION ALL SELECT * FROM (SELECT '', due_at FROM ringward_outbox WHERE {_IS_REFUSED} LIMIT 1) AS refused"
         # Also one that has expired, since its holder may still renew it.
         f" UNION ALL SELECT '{GATE}', ends_at FROM ringward_leases WHERE entity = ?",
@@ -160,6 +158,11 @@ def marked_entities(database: Database, *, until: float) -> dict[str, float]:
     return {unqualified(name, transaction.tenant): newest for name, newest in rows}
 
 
+def _is_none_of(entities: Collection[str]) -> str:
+    # PostgreSQL hashes such rows. With a plain list of parameters, it may compare each mark with each entity.
+    return f"entity NOT IN (VALUES {', '.join(['(?)'] * len(entities))})"
+
+
 def _refused_with_tenant(transaction: Transaction, kinds: Collection[str]) -> Collection[Mark]:
     of_kinds, patterns = of_types(transaction, kinds)
     condition = f"{_IS_REFUSED} AND error LIKE ? AND {of_kinds}"
@@ -171,6 +174,6 @@ def _has_blocking_marks(transaction: Transaction, kind: str, *, without: Sequenc
     _, patterns = of_types(transaction, [kind])
     # ``+ 0`` keeps PostgreSQL from choosing the index of the stages.
     is_blocking = f"{_IS_BLOCKING.replace('due_at', 'due_at + 0')} AND {IS_OF_ENTITY}"
-    one = f"SELECT 1 FROM ringward_outbox WHERE {HAS_START} AND {is_blocking} AND entity NOT IN ({places(without)})"
+    one = f"SELECT 1 FROM ringward_outbox WHERE {HAS_START} AND {is_blocking} AND {_is_none_of(without)}"
     values = [value for each in patterns for value in (each, *without)]
     return bool(transaction.execute(f"{one} UNION ALL {one} LIMIT 1", values))
