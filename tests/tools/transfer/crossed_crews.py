@@ -11,6 +11,20 @@ from ringward.tools.transfer.following import change_copier
 from ringward.tools.transfer.permify import tenant_mirror
 from ringward.tools.transfer.reconcile import reconciling
 
+SCHEMA = """
+entity user {}
+entity crew { relation member @user }
+entity shed {
+  relation opener @user @crew#member
+  relation barred @user @crew#member
+  attribute risk double
+  attribute label string
+  permission open = opener not barred not risky(risk)
+}
+rule risky(risk double) { risk > 0.5 }
+"""
+LATER = "from 2100-01-01T00:00:00Z"
+ENDING = "until 2099-01-01T00:00:00Z"
 SPLIT = "--allow-split-bans"
 CROSSED = (
     "shed:a#opener@crew:x#member",

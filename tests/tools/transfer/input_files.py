@@ -36,3 +36,7 @@ def stored(tenant: Run) -> list[str]:
 def file(content: str, name: str = "rows") -> str:
     Path(name).write_text(content)
     return name
+
+
+def lines(*rows: str) -> str:
+    return "".join(f"{row}\n" for row in rows)

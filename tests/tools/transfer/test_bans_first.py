@@ -13,30 +13,17 @@ from ringward.tools.transfer import importing
 from ringward.tools.transfer.files.table_file import TableFile
 from ringward.tools.transfer.writing import BatchWriter
 from tests.support.commands import Run
-from tests.tools.transfer.input_files import empty, file, stored
+from tests.tools.transfer.crossed_crews import ENDING, LATER, SCHEMA
+from tests.tools.transfer.input_files import empty, file, lines, stored
 from tests.tools.transfer.interruption import interrupted
 
 __all__ = ("empty",)
 
-SCHEMA = """
-entity user {}
-entity crew { relation member @user }
-entity shed {
-  relation opener @user @crew#member
-  relation barred @user @crew#member
-  attribute risk double
-  attribute label string
-  permission open = opener not barred not risky(risk)
-}
-rule risky(risk double) { risk > 0.5 }
-"""
 GRANT = "shed:s1#opener@user:zoe"
 MEMBER = "crew:k#member@user:zoe"
 BAN = "shed:s1#barred@user:zoe"
 OTHER_BAN = "shed:s2#barred@user:zoe"
 ALLOW = "--allow-rejected-bans"
-LATER = "from 2100-01-01T00:00:00Z"
-ENDING = "until 2099-01-01T00:00:00Z"
 
 
 @pytest.fixture
@@ -57,10 +44,6 @@ def writes(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         BatchWriter, "write_plain", lambda self, rows: sent.extend(rows.texts) or write_plain(self, rows)
     )
     return sent
-
-
-def lines(*rows: str) -> str:
-    return "".join(f"{row}\n" for row in rows)
 
 
 @pytest.mark.parametrize("place", ["rows", "-"])

@@ -6,9 +6,8 @@ from contextlib import closing
 import pytest
 
 from tests.support.commands import node
-from tests.tools.transfer.crossed_crews import SPLIT
-from tests.tools.transfer.input_files import empty, file, stored
-from tests.tools.transfer.test_bans_first import SCHEMA, lines
+from tests.tools.transfer.crossed_crews import SCHEMA, SPLIT
+from tests.tools.transfer.input_files import empty, file, lines, stored
 
 __all__ = ("empty",)
 

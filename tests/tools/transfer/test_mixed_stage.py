@@ -7,10 +7,9 @@ import pytest
 
 from ringward.tools.transfer.bans import mixed_change, mixed_stage
 from ringward.tools.transfer.bans.mixed_change import MixedChange
-from tests.tools.transfer.crossed_crews import BOTH, CROSSED, SPLIT, sheds_opened
-from tests.tools.transfer.input_files import empty, file, stored
+from tests.tools.transfer.crossed_crews import BOTH, CROSSED, ENDING, LATER, SCHEMA, SPLIT, sheds_opened
+from tests.tools.transfer.input_files import empty, file, lines, stored
 from tests.tools.transfer.interruption import interrupted
-from tests.tools.transfer.test_bans_first import ENDING, LATER, SCHEMA, lines
 
 __all__ = ("empty",)
 

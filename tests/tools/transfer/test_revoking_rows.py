@@ -9,9 +9,8 @@ from ringward.tools.transfer.bans import stored_states
 from ringward.tools.transfer.bans.mixed_change import MixedChange
 from ringward.tools.transfer.reconcile import reconciling
 from tests.tools.transfer.crossed_crews import sheds_opened
-from tests.tools.transfer.input_files import empty, file, stored
+from tests.tools.transfer.input_files import empty, file, lines, stored
 from tests.tools.transfer.interruption import interrupted
-from tests.tools.transfer.test_bans_first import lines
 
 __all__ = ("empty",)
 
