@@ -51,6 +51,14 @@ class PatternChange:
         return "; ".join(f"{verb} {', '.join(map(str, items))}" for verb, items in parts.items() if items)
 
 
+def joined(changes: Sequence[PatternChange]) -> PatternChange:
+    """Return one change with the deletes and writes of several that have no preconditions."""
+    return PatternChange(
+        delete=[pattern for change in changes for pattern in change.delete],
+        write=[item for change in changes for item in change.write],
+    )
+
+
 def apply_request(tenant: str, change: PatternChange) -> pb.ApplyRequest:
     """Return the request that applies a change.
 

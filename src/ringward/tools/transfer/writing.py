@@ -22,6 +22,7 @@ from ringward.tools.client.change_request import (
     PatternChange,
     add_request,
     apply_request,
+    joined,
     write_request,
 )
 from ringward.tools.client.connection import CallFailed, NodeClient
@@ -119,9 +120,7 @@ class BatchWriter:
             return None
 
     def _apply(self, changes: Sequence[PatternChange]) -> str:
-        delete = [pattern for change in changes for pattern in change.delete]
-        write = [item for change in changes for item in change.write]
-        request = apply_request(self._tenant, PatternChange(delete=delete, write=write))
+        request = apply_request(self._tenant, joined(changes))
         return self._caller.call(APPLY, request, ApplyResponse).snap_token
 
     def _write[W: Writable](self, items: Sequence[W], send: Callable[[Sequence[W]], str]) -> BatchOutcome:

@@ -22,7 +22,7 @@ from ringward.schema.dependencies import MemberKind
 from ringward.schema.restrictions import Restrictions, member_of
 from ringward.schema.satisfiable import satisfiable
 from ringward.sdk.change_parts import APPLY_PARTS, change_parts, extra_time_s
-from ringward.tools.client.change_request import PatternChange, change_part
+from ringward.tools.client.change_request import PatternChange, change_part, joined
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataItem, Stored, pattern_of
 from ringward.tools.client.retries import RetryingCaller
@@ -202,6 +202,4 @@ class MixedChange:
 def _encoded(tenant: str, items: Sequence[Writable]) -> Message:
     changes = [item for item in items if isinstance(item, PatternChange)]
     added: list[DataItem] = [item for item in items if not isinstance(item, PatternChange)]
-    deletes = [pattern for change in changes for pattern in change.delete]
-    writes = [item for change in changes for item in change.write]
-    return change_part(tenant, PatternChange(delete=deletes, write=writes), added=added)
+    return change_part(tenant, joined(changes), added=added)

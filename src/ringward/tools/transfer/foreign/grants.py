@@ -20,7 +20,7 @@ from ringward.schema.compiled import CompiledSchema
 from ringward.schema.grants import GrantType, grant_types
 from ringward.schema.rules.rule_functions import Parameter, parse_values, typed_values
 from ringward.tools.client.change_request import PatternChange
-from ringward.tools.client.data_text import DataItem, DataPattern
+from ringward.tools.client.data_text import DataItem, pattern_of, without_times
 from ringward.tools.transfer.foreign.names import rule_name
 from ringward.tools.transfer.source import Conditional, has_ended
 
@@ -93,7 +93,8 @@ class Grants:
         # A plain row may still be stored from an older schema version, so delete that too.
         if rule and "" not in forms and self._was_admitted(row):
             forms[""] = (relationship,)
-        return PatternChange(delete=tuple(_pattern(each) for rows in forms.values() for each in rows), write=written)
+        others = (without_times(each) for rows in forms.values() for each in rows)
+        return PatternChange(delete=tuple(map(pattern_of, others)), write=written)
 
     def _was_admitted(self, row: RelationTuple) -> bool:
         """Return whether any version admits the plain row, since a node refuses to delete one that none does."""
@@ -133,12 +134,6 @@ def _rows_of(grant: GrantType, relationship: Relationship, values: str) -> tuple
     link, holder, stored = grant.keys(row, grant_id(row))
     value = AttributeValue(AttributeKind.STRING, values)
     return Relationship(link, period), Relationship(holder), Attribute(*stored, value)
-
-
-def _pattern(item: DataItem) -> DataPattern:
-    if isinstance(item, Attribute):
-        return DataPattern(item.entity_type, item.entity_id, attribute=item.name)
-    return DataPattern(*item.key)
 
 
 def _digest(value: object) -> bytes:
