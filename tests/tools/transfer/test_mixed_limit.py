@@ -47,7 +47,10 @@ def test_neither_they_nor_the_grants_are_written(empty, command):
 
 
 @pytest.mark.parametrize("command", [importing, repairing])
-def test_they_go_in_batches_if_nothing_is_granted_yet(empty, command):
+def test_an_empty_tenant_takes_them_in_batches_only_on_request(empty, command):
     empty("schema", "write", "-", stdin=SCHEMA)
-    assert "write no grants there" in empty(*command()).stderr
+    words = command()
+    assert SPLIT in empty(*words, code=2).stderr
+    assert stored(empty) == []
+    empty(*words, SPLIT)
     assert len(stored(empty)) > len(ROWS)

@@ -1,7 +1,6 @@
-"""An import writes the rows that can both deny and allow in one transaction, unless batches are safe."""
+"""An import writes the rows that can both deny and allow in one transaction."""
 
 import re
-from pathlib import Path
 
 import pytest
 
@@ -35,7 +34,6 @@ def transactions(monkeypatch):
     found = []
     commit = MixedChange.commit
     monkeypatch.setattr(MixedChange, "commit", lambda self, rows: found.append([*map(str, rows)]) or commit(self, rows))
-    monkeypatch.setattr(mixed_change, "_MANY_ROWS", 2)
     monkeypatch.setattr(mixed_stage, "_FEW_ROWS", 2)
     return found
 
@@ -78,26 +76,6 @@ def test_the_rows_share_a_transaction_even_if_nothing_is_granted(tenant, transac
     assert transactions == [[*BOTH]]
 
 
-def test_many_rows_go_in_batches_as_long_as_nothing_is_granted(tenant, transactions):
-    rows = file(lines(*CROSSED, *BOTH, *members(3)))
-    with sheds_opened() as opened:
-        with interrupted(after=4):
-            tenant("import", rows, "--calls=1", code=130)
-        report = tenant("import", rows, "--calls=1").stderr
-    assert "9 read, 9 written" in report
-    assert "write no grants there" in report
-    assert (opened, transactions, len(stored(tenant))) == (set(), [], 9)
-
-
-def test_many_rows_that_grant_by_themselves_share_a_transaction(empty, transactions):
-    schema = (
-        "entity user {} entity crew { relation member @user  relation foe @crew#member  permission p = member not foe }"
-    )
-    empty("schema", "write", "-", stdin=schema)
-    empty("import", file(lines(*members(3))))
-    assert transactions == [members(3)]
-
-
 def test_many_rows_are_compared_with_the_stored_ones_first(live, transactions):
     live("data", "write", *members(3), "shed:a$risk|double:0.9", "shed:b$risk|double:0.9")
     changed = ["shed:a$risk|double:0.1", "shed:a$risk|double:0.9", *BOTH]
@@ -116,28 +94,24 @@ def test_a_resumed_import_does_not_repeat_the_transaction(live, transactions):
     assert (transactions, stored(live)) == ([[*BOTH]], sorted([*CROSSED, GRANT, BOTH[1]]))
 
 
-def test_too_many_rows_stop_the_import_after_the_bans(live, monkeypatch):
+@pytest.mark.parametrize("grants", [CROSSED, ()])
+def test_too_many_rows_stop_the_import_after_the_bans(tenant, monkeypatch, grants):
+    for each in grants:
+        tenant("data", "write", each)
     monkeypatch.setattr(mixed_change, "MAX_ROWS", 2000)
     rows = file(lines(GRANT, BAN, *members(2500)))
-    report = live("import", rows, code=2).stderr
+    report = tenant("import", rows, code=2).stderr
     assert SPLIT in report
-    assert stored(live) == sorted([*CROSSED, BAN])
-    assert "2502 read, 2502 written" in live("import", rows, SPLIT).stderr
+    assert stored(tenant) == sorted([*grants, BAN])
+    assert "2502 read, 2502 written" in tenant("import", rows, SPLIT).stderr
 
 
-def test_a_row_that_the_node_refuses_stops_the_transaction(live):
-    live("data", "write", f"{BOTH[1]} {LATER}")
-    before = stored(live)
-    report = live("import", file(lines(GRANT, BOTH[0], f"{BOTH[1]} {ENDING}")), code=2).stderr
+def test_a_row_that_the_node_refuses_stops_the_transaction(tenant):
+    tenant("data", "write", f"{BOTH[1]} {LATER}")
+    before = stored(tenant)
+    report = tenant("import", file(lines(GRANT, BOTH[0], f"{BOTH[1]} {ENDING}")), code=2).stderr
     assert f"{BOTH[1]} cannot hold both" in report
-    assert stored(live) == before
-
-
-def test_such_a_row_is_only_rejected_as_long_as_nothing_is_granted(tenant):
-    rows = file(lines(GRANT, BOTH[0], f"{BOTH[1]} {ENDING}", f"{BOTH[1]} {LATER}"))
-    assert "--allow-rejected-bans" in tenant("import", rows, code=2).stderr
-    assert LATER in Path("rows.rejected.csv").read_text()
-    assert stored(tenant) == [BOTH[0], f"{BOTH[1]} {ENDING}"]
+    assert stored(tenant) == before
 
 
 def test_a_restore_keeps_the_mixed_rows_of_an_older_schema_version(empty, transactions):

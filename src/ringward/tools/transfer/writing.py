@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -9,9 +10,11 @@ from typing import NamedTuple
 
 import grpc
 
-from ringward.model.attributes import Attribute
+from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.caller import Allowance
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.model.tuples import RelationTuple
+from ringward.model.undo import RowKey
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse, ImportRelationshipsRequest
@@ -43,10 +46,11 @@ REFUSALS = frozenset({
 _NO_SCHEMA = "ERROR_CODE_SCHEMA_NOT_FOUND"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
 _TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
+_SEPARATOR = re.compile("[@:|]")
 _CHANGES_PER_CALL = 100  # each has several items, and by default a node accepts 1000 items
 
 DELETION_BUNDLE = "ringward_import_deletions"
-"""The temporary bundle that ``BatchWriter.delete`` creates."""
+"""The temporary bundle that ``BatchWriter.run_as_bundle`` creates."""
 
 
 class BatchOutcome(NamedTuple):
@@ -147,25 +151,25 @@ class BatchWriter:
         Raises:
             CallFailed: A call to the node failed.
         """
-        tenant = self._tenant
-        caller = RetryingCaller(copying(self._node))
-        bundle = base_pb2.DataBundle(name=DELETION_BUNDLE, operations=[_deletion_of(items)])
-        caller.call(
-            "/base.v1.Bundle/Write", pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle]), pb.BundleWriteResponse
-        )
         try:
-            response = caller.call(
-                "/base.v1.Data/RunBundle",
-                pb.BundleRunRequest(tenant_id=tenant, name=DELETION_BUNDLE),
-                pb.BundleRunResponse,
-            )
+            self.run_as_bundle(deletion_of([item.key if isinstance(item, Attribute) else item for item in items]))
         except CallFailed as error:
             if error.reason != _TOO_MANY or len(items) == 1:
                 raise
             middle = len(items) // 2
             self.delete(items[:middle])
             self.delete(items[middle:])
-            return
+
+    def run_as_bundle(self, *operations: base_pb2.Operation) -> str:
+        """Run the operations in one transaction, and return its snap token or raise CallFailed."""
+        tenant = self._tenant
+        caller = RetryingCaller(copying(self._node))
+        bundle = base_pb2.DataBundle(name=DELETION_BUNDLE, operations=operations)
+        caller.call(
+            "/base.v1.Bundle/Write", pb.BundleWriteRequest(tenant_id=tenant, bundles=[bundle]), pb.BundleWriteResponse
+        )
+        run = pb.BundleRunRequest(tenant_id=tenant, name=DELETION_BUNDLE, arguments={"braces": "{{"})
+        response = caller.call("/base.v1.Data/RunBundle", run, pb.BundleRunResponse)
         if epoch_of(response.snap_token):  # Permify might answer the read from a replica that lags
             self._require_stored(bundle)
         try:
@@ -178,6 +182,7 @@ class BatchWriter:
             # The bundle is already gone if an earlier attempt deleted it and its answer was lost.
             if error.reason != _NO_BUNDLE:
                 raise
+        return response.snap_token
 
     def stop(self) -> None:
         """Stop retrying failed calls."""
@@ -243,12 +248,21 @@ def delete_by_pattern(caller: NodeClient | RetryingCaller, tenant: str, pattern:
     return caller.call("/base.v1.Data/Delete", request, pb.DataDeleteResponse).snap_token
 
 
-def _deletion_of(items: Sequence[Stored]) -> base_pb2.Operation:
+def fits_any_bundle(key: RowKey) -> bool:
+    """Return whether Permify, too, reads the ids of a row as they stand in the text of a bundle."""
+    return not _SEPARATOR.search(key.entity_id + (key.subject_id if isinstance(key, RelationTuple) else ""))
+
+
+def deletion_of(keys: Sequence[RowKey]) -> base_pb2.Operation:
+    """Return the operation of a bundle that deletes exactly these rows."""
     return base_pb2.Operation(
-        relationships_delete=dict.fromkeys(str(item) for item in items if not isinstance(item, Attribute)),
+        relationships_delete=dict.fromkeys(_template_of(key) for key in keys if isinstance(key, RelationTuple)),
         attributes_delete=dict.fromkeys(  # the syntax requires a value, which is ignored
-            f"{item.entity_type}:{item.entity_id}${item.name}|boolean:true"
-            for item in items
-            if isinstance(item, Attribute)
+            f"{_template_of(key)}|boolean:true" for key in keys if isinstance(key, EntityAttribute)
         ),
     )
+
+
+def _template_of(key: RowKey) -> str:
+    """Return the text of a row, in which an id opens no placeholder; ``run_as_bundle`` supplies the argument."""
+    return str(key).replace("{{", "{{.braces}}")

@@ -101,3 +101,21 @@ def test_the_mixed_rows_of_a_large_transaction_stay_together(copy, target, optio
         assert {row for each in commits for row in each} == {*BOTH, GRANT}
         assert not opened or not is_safe
     assert bool(opened) != is_safe
+
+
+def test_a_refused_ban_stops_the_copy_before_the_mixed_rows(copy, source, target):
+    write_version(source, SCHEMA.replace("member @user", "member @user @crew#member"))
+    write_version(target, SCHEMA)
+    copy(*(f"--write={each}" for each in CROSSED))
+    _, commits = copy(
+        f"--write={BOTH[0]}", "--write=crew:y#member@crew:x#member", "--write=crew:x#member@user:b", code=2
+    )
+    assert commits == []
+
+
+@pytest.mark.parametrize("name", ["ann{{.x}}", "{{ann", "{{{.braces}}}"])
+def test_braces_in_a_revoked_id_are_no_placeholder(copy, target, name):
+    grant = f"shed:1#opener@user:{name}"
+    copy(f"--write={grant}")
+    assert copy(f"--delete={grant}")[1] == [{grant}]
+    assert {*rows_of(target)} >= {OLD_GRANT, OLD_BAN}

@@ -11,7 +11,6 @@ import pytest
 
 from ringward.sdk.rows import StoredRows
 from ringward.tools.client.connection import CallFailed
-from ringward.tools.transfer.bans import mixed_change
 from ringward.tools.transfer.reconcile import ended_grants, reconciling
 from tests.tools.transfer.crossed_crews import BOTH, CROSSED, SPLIT, sheds_opened
 
@@ -201,10 +200,3 @@ def test_too_many_mixed_rows_hold_back_the_grants(ringward, repair, monkeypatch)
     assert stored(ringward) == [ZOE]
     repair(*rows, templates=TEMPLATES[0:3:2], options=[SPLIT])
     assert len(stored(ringward)) == len(rows)
-
-
-def test_many_mixed_rows_go_in_batches_as_long_as_nothing_is_granted(ringward, repair, monkeypatch):
-    monkeypatch.setattr(mixed_change, "_MANY_ROWS", 1)
-    monkeypatch.setattr(reconciling, "MAX_ROWS", 1)
-    repair(*IN_BOTH, templates=MEMBERS)
-    assert stored(ringward) == [*BOTH]

@@ -16,7 +16,7 @@ from itertools import chain
 from typing import Protocol, cast
 
 from ringward.model.attributes import EntityAttribute
-from ringward.schema.restrictions import is_default, member_of
+from ringward.schema.restrictions import is_default
 from ringward.tools.client.change_request import PatternChange
 from ringward.tools.transfer.bans.mixed_stage import MixedStage
 from ringward.tools.transfer.bans.write_order import Stage, WriteOrder
@@ -106,8 +106,9 @@ class StagedImport:
         self._write_stage(Stage.BANS, source, run)
         if self.is_stopped or is_cut():
             return
-        is_committed = self._commit_mixed(uncut or source, run)
-        if self._has_mixed and not is_committed:
+        if self._mixed and self._mixed.change.needs_transaction():
+            self._commit_mixed(self._mixed, uncut or source, run)
+        elif self._has_mixed:
             self._write_stage(Stage.MIXED, source, run)
 
     def write_grants(self, source: ImportSource, run: RunImport, log: ProgressLog) -> None:
@@ -121,11 +122,9 @@ class StagedImport:
         run(selection, log, part_name(self._order, stage))
         log.progress.position = max(log.progress.position, selection.last)
 
-    def _commit_mixed(self, source: ImportSource, run: RunImport) -> bool:
-        """Write the second stage in one transaction if it needs one, and return whether that was done."""
-        if not (self._mixed and self._mixed.change.needs_transaction()):
-            return False
-        has_effect = self._mixed.change.has_effect
+    def _commit_mixed(self, mixed: MixedStage, source: ImportSource, run: RunImport) -> None:
+        """Write the second stage in one transaction."""
+        has_effect = mixed.change.has_effect
         log = self._logs[Stage.MIXED]
         part = part_name(self._order, Stage.MIXED)
 
@@ -137,12 +136,10 @@ class StagedImport:
                     self._has_rows_without_effect |= with_effect
 
         selection = _FilteredSource(source, partial(select, with_effect=True))
-        if not self._mixed.commit(selection, self._rules, log, part):
-            return False
+        mixed.commit(selection, self._rules, log, part)
         if self._has_rows_without_effect:  # a copy has such rows, which need an older schema version
             run(_FilteredSource(source, partial(select, with_effect=False)), log, part)
         log.progress.position = max(log.progress.position, selection.last)
-        return True
 
     def _expect_mixed(self, part: Row | PlainBlock) -> None:
         """Take note of the mixed items of valid rows."""
@@ -150,11 +147,9 @@ class StagedImport:
         if self._mixed is None:
             return
         if isinstance(part, PlainBlock):
-            rows = part.rows.where(self._is_mixed)
-            self._mixed.change.expect(len(rows), added=map(member_of, rows.samples.values()))
+            self._mixed.change.size += len(part.rows.where(self._is_mixed))
         else:
-            for item in filter(self._is_mixed, part.items):
-                self._mixed.change.expect_write(cast("Writable", item))
+            self._mixed.change.size += sum(map(self._is_mixed, part.items))
 
     def _is_mixed(self, item: RowItem) -> bool:
         return self._stage_of(item) is Stage.MIXED

@@ -1,13 +1,11 @@
 """Changes the *mixed* rows, which can both deny and allow, so that no check gains by seeing only some of the changes.
 
-No order is safe among such rows, so they change in one transaction. If they are too many for that, they go in batches
-only if the tenant grants nothing yet that they affect, as during its first import. Otherwise the command stops.
+No order is safe among such rows, so they change in one transaction. If the node cannot take that, the command stops.
 """
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from functools import partial
 
 import grpc
@@ -18,22 +16,15 @@ from ringward.model.periods import Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.schema.compiled import CompiledSchema
-from ringward.schema.dependencies import MemberKind
-from ringward.schema.restrictions import Restrictions, member_of
-from ringward.schema.satisfiable import satisfiable
 from ringward.sdk.change_parts import APPLY_PARTS, change_parts, extra_time_s
 from ringward.tools.client.change_request import PatternChange, change_part, joined
 from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataItem, Stored, pattern_of
 from ringward.tools.client.retries import RetryingCaller
-from ringward.tools.transfer.bans.stored_states import read_member
+from ringward.tools.transfer.bans.base_transaction import commit_with_base_calls
 from ringward.tools.transfer.bans.write_order import PhaseChanges
-from ringward.tools.transfer.source import RowRules, Writable, are_permanent
-from ringward.tools.transfer.writing import REFUSALS, copying, write_items
-
-_log = logging.getLogger(__name__)
-
-_MANY_ROWS = 300_000  # about what a node takes by default
+from ringward.tools.transfer.source import RowRules, Writable
+from ringward.tools.transfer.writing import REFUSALS, copying
 
 MAX_ROWS = 1_000_000
 """The most rows that a command holds in memory for one transaction."""
@@ -53,7 +44,7 @@ def split_refusal(reason: str) -> str:
 class MixedChange:
     """The changes of mixed rows in one import, repair or copied transaction.
 
-    Tell it what to ``expect``. If it then ``needs_transaction``, ``commit`` the changes. The methods raise CallFailed.
+    Count them in ``size``. If it then ``needs_transaction``, ``commit`` the changes. The methods raise CallFailed.
 
     Args:
         node: A client that is not paced.
@@ -70,26 +61,10 @@ class MixedChange:
         self._schema = schema
         self._rules = RowRules(schema)
         self.allows_split = allows_split
-        self._has_warned = False
-        self._added: set[MemberKind] = set()
-        self._removed: set[MemberKind] = set()
-
-    def expect(self, size: int, *, added: Iterable[MemberKind] = (), removed: Iterable[MemberKind] = ()) -> None:
-        """Count changes that add and remove rows of some members. Replacing a row does both."""
-        self.size += size
-        self._added.update(added)
-        self._removed.update(removed)
-
-    def expect_write(self, item: Writable, *, replaces: bool = False) -> None:
-        """Count a write. Only that of a relationship can leave what is stored, and does unless it ``replaces``."""
-        members = [*map(member_of, item.write if isinstance(item, PatternChange) else [item])]
-        self.expect(1, added=members, removed=members if replaces or not isinstance(item, Relationship) else ())
 
     def needs_transaction(self) -> bool:
         """Return whether to ``commit`` the expected changes, instead of making them in batches."""
-        if self.allows_split or self.size <= 1:
-            return False
-        return self.size <= _MANY_ROWS or not self.may_split()
+        return self.size > 1 and not self.allows_split
 
     def has_effect(self, item: Writable) -> bool:
         """Return whether the latest schema version uses an item. Any other is no part of the transaction."""
@@ -99,11 +74,8 @@ class MixedChange:
         """Return the key of an attribute, which is the same under both names of a rename."""
         return (self._schema.new_names.attribute(item) if self._schema else item).key
 
-    def commit(self, items: Sequence[Writable]) -> str | None:
-        """Write at least one item as an import does, but in one transaction, and return its snap token.
-
-        Returns None if the node cannot take that, and batches are safe instead.
-        """
+    def commit(self, items: Sequence[Writable]) -> str:
+        """Write at least one item as an import does, but in one transaction, and return its snap token."""
         try:
             if len(items) > MAX_ROWS:
                 raise CallFailed(TOO_MANY_ROWS, grpc.StatusCode.OUT_OF_RANGE)
@@ -112,17 +84,13 @@ class MixedChange:
         except CallFailed as error:
             if error.code not in (*REFUSALS, grpc.StatusCode.UNIMPLEMENTED):
                 raise
-            if self.may_split():
-                return None
             raise CallFailed(split_refusal(str(error)), grpc.StatusCode.FAILED_PRECONDITION) from error
 
     def expect_copy(self, changes: PhaseChanges) -> Sequence[PatternChange]:
         """Count the changes of a copy, whose writes replace stored rows, and return the items for ``commit``."""
         deleted = [*filter(self._deletion_has_effect, changes.deleted)]
         written = [*filter(self.has_effect, changes.written)]
-        self.expect(len(deleted), removed=map(member_of, deleted))
-        for item in written:
-            self.expect_write(item, replaces=not are_permanent([item]))
+        self.size += len(deleted) + len(written)
         return [
             *(PatternChange(delete=[pattern_of(item)]) for item in deleted),
             *(PatternChange(write=[item]) for item in written),
@@ -138,8 +106,10 @@ class MixedChange:
     def copy(self, changes: PhaseChanges) -> PhaseChanges:
         """Commit the changes of a copy if that is needed, and return those that are left to make in batches."""
         items = self.expect_copy(changes)
-        is_committed = self.needs_transaction() and self.commit(items) is not None
-        return self.without_effect(changes) if is_committed else changes
+        if not self.needs_transaction():
+            return changes
+        self.commit(items)
+        return self.without_effect(changes)
 
     def _deletion_has_effect(self, item: Stored) -> bool:
         if isinstance(item, RelationTuple):
@@ -158,45 +128,10 @@ class MixedChange:
         try:
             return caller.call(APPLY_PARTS, first, ApplyResponse, *further).snap_token
         except CallFailed as error:
-            plain = [item for item in items if not isinstance(item, PatternChange)]
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED or len(plain) < len(items):
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
                 raise
-            return write_items(caller, tenant, plain, only_adds=True)  # all that Permify offers
-
-    def may_split(self) -> bool:
-        """Return whether batches may replace the transaction, and warn if so."""
-        if not self._grants_nothing():
-            return False
-        if not self._has_warned:
-            self._has_warned = True
-            _log.warning(
-                f"{self.size} rows that can both deny and allow access cannot share a transaction. They go in batches,"
-                f" since tenant {self.node.tenant!r} grants nothing yet that they affect. Until the command has"
-                " finished, write no grants there, and pass none to checks as context"
-            )
-        return True
-
-    def _grants_nothing(self) -> bool:
-        """Return whether no stored or expected row can satisfy a permission that the changes both grant and deny."""
-        schema = self._schema
-        # During a rename, rows may be stored under another name than the one that is read here.
-        if schema is None or schema.new_names.names:
-            return False
-        restrictions = Restrictions(schema)
-        at_risk = restrictions.granted_by(added=self._added, removed=self._removed)
-        at_risk &= restrictions.denied_by(added=self._added, removed=self._removed)
-        filled = self._added | self._removed
-        if not at_risk.isdisjoint(satisfiable(schema, filled)):
-            return False
-        for entity in schema.entities.values():
-            for name in (*entity.relations, *entity.attributes):
-                member = entity.name, name
-                rows = read_member(self.node, member, is_attribute=name in entity.attributes, page_size=1)
-                if member not in filled and next(rows, None) is not None:
-                    filled.add(member)
-                    if not at_risk.isdisjoint(satisfiable(schema, filled)):
-                        return False
-        return True
+        change = joined([item if isinstance(item, PatternChange) else PatternChange(write=[item]) for item in items])
+        return commit_with_base_calls(self.node, change, is_validated=self._schema is not None)
 
 
 def _encoded(tenant: str, items: Sequence[Writable]) -> Message:

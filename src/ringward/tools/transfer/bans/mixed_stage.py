@@ -43,8 +43,8 @@ class MixedStage:
         """Return whether a row with a condition replaced anything when it was first asked about."""
         return not self.change.allows_split and self._stored.is_replaced_by(change)
 
-    def commit(self, source: BlockSource, rules: RowRules, log: ProgressLog, part: str) -> bool:
-        """Write the rows after the log's position, and return False if they are left to batches.
+    def commit(self, source: BlockSource, rules: RowRules, log: ProgressLog, part: str) -> None:
+        """Write the rows after the log's position.
 
         The log gets their number, but keeps its position. It raises as ``MixedChange.commit``.
         """
@@ -63,13 +63,11 @@ class MixedStage:
         needed = self._without_stored(unsent()) if self.change.size > _FEW_ROWS else unsent()
         rows = [*islice(needed, MAX_ROWS + 1)]
         if items := [*self._also, *(cast("Writable", item) for row in rows for item in row.items)]:
-            if (token := self.change.commit(items)) is None:
-                return False
+            token = self.change.commit(items)
             if self._journal:
                 self._journal.record(rows, [token], {}, part=part)
         log.settle(position, written, refused, source.columns)
         self.is_committed = True
-        return True
 
     def _without_stored(self, rows: Iterable[Row]) -> Iterator[Row]:
         """Yield the rows that change something, so that a large file can be imported again."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterator
 
 from ringward.model.attributes import Attribute, EntityAttribute
 from ringward.model.periods import ALWAYS, Period, Relationship
@@ -20,18 +19,9 @@ from ringward.schema.restrictions import member_of
 from ringward.tools.client.change_request import PatternChange
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.client.data_text import DataItem, DataPattern
-from ringward.tools.client.pages import PAGE_SIZE, read_items
+from ringward.tools.client.pages import read_items
 
 _MAX_LOOKUPS = 100  # for each relation or attribute
-
-
-def read_member(
-    node: NodeClient, member: MemberKind, *, is_attribute: bool, entity_id: str = "", page_size: int = PAGE_SIZE
-) -> Iterator[DataItem]:
-    """Yield the stored rows of a relation or attribute, of one entity or of all."""
-    entity_type, name = member
-    pattern = DataPattern(entity_type, attribute=name) if is_attribute else DataPattern(entity_type, relation=name)
-    return read_items(node, pattern, page_size=page_size, entity_ids=[entity_id] if entity_id else ())
 
 
 class StoredStates:
@@ -64,14 +54,19 @@ class StoredStates:
                 return stored.ends_at != item.period.ends_at
             return stored not in (None, _state_of(item))
 
-        return any(self._state(_key_of(each)) is not None for each in change.delete) or any(map(alters, change.write))
+        deletes = any(self._state(key_named_by(each)) is not None for each in change.delete)
+        return deletes or any(map(alters, change.write))
 
     def _state(self, key: RowKey) -> Period | int | None:
         member = member_of(key)
         known = self._looked_up[member]
         if member not in self._read_whole and key.entity_id not in known:
             only = key.entity_id if len(known) < _MAX_LOOKUPS else ""
-            rows = read_member(self._node, member, is_attribute=isinstance(key, EntityAttribute), entity_id=only)
+            if isinstance(key, EntityAttribute):
+                pattern = DataPattern(key.entity_type, attribute=key.name)
+            else:
+                pattern = DataPattern(key.entity_type, relation=key.relation)
+            rows = read_items(self._node, pattern, entity_ids=[only] if only else ())
             self._states.update((hash(each.key), _state_of(each)) for each in rows if each.key.entity_id not in known)
             if only:
                 known.add(only)
@@ -80,7 +75,8 @@ class StoredStates:
         return self._states.get(hash(key))
 
 
-def _key_of(pattern: DataPattern) -> RowKey:
+def key_named_by(pattern: DataPattern) -> RowKey:
+    """Return the key of the one row that a pattern names."""
     if pattern.attribute:
         return EntityAttribute(pattern.entity_type, pattern.entity_id, pattern.attribute)
     return RelationTuple.parse(str(pattern))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import re
 import time
 from collections import defaultdict
 from collections.abc import Sequence
@@ -31,11 +30,10 @@ from ringward.tools.transfer.bans.write_order import PhaseChanges, RepairPhase
 from ringward.tools.transfer.following.renamed_rows import ItemChange, RenamedRows
 from ringward.tools.transfer.following.schema_copier import SchemaCopier
 from ringward.tools.transfer.ledger import WriteLedger, WritesLost, WrittenDefinitions
-from ringward.tools.transfer.writing import BatchWriter, copying, delete_by_pattern, write_items
+from ringward.tools.transfer.writing import BatchWriter, copying, delete_by_pattern, fits_any_bundle, write_items
 
 _log = logging.getLogger(__name__)
 
-_SEPARATOR = re.compile("[@:|]")  # Permify cannot parse bundle text with one of these in an id
 _REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND, grpc.StatusCode.OUT_OF_RANGE)
 _NOT_AT_ONCE = (*_REFUSALS, grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.UNIMPLEMENTED)
 _CHANGES_AT_ONCE = 1000
@@ -211,7 +209,7 @@ class ChangeCopier:
             phases = [PhaseChanges([item for phase in phases for item in phase.deleted], ())]
         for number, changes in enumerate(phases):
             try:
-                phase = self._copy_mixed(changes) if number == RepairPhase.MIXED else changes
+                phase = self._copy_mixed(changes, written) if number == RepairPhase.MIXED else changes
                 self._delete(phase.deleted, snap_token)
             except CallFailed as error:
                 if error.code in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.FAILED_PRECONDITION):
@@ -222,19 +220,20 @@ class ChangeCopier:
             self._write([*filter(may_be_ban, phase.written)])
             self._write([*filterfalse(may_be_ban, phase.written)])
 
-    def _copy_mixed(self, changes: PhaseChanges) -> PhaseChanges:
-        """Make the changes that need one transaction, which Permify cannot offer, and return the others."""
-        if not self._is_ringward:
+    def _copy_mixed(self, changes: PhaseChanges, all_written: Sequence[DataItem]) -> PhaseChanges:
+        """Make the changes that need one transaction, and return the others."""
+        if not (changes.deleted or changes.written):
             return changes
-        rules = self._renamed.target_rules
-        schema = rules.latest if rules else None
-        return MixedChange(self._target, schema, allows_split=self._options.allows_split_bans).copy(changes)
+        change = MixedChange(self._target, self._renamed.target_schema(), allows_split=self._options.allows_split_bans)
+        if not self._options.allows_rejected_bans:
+            # These changes may grant, so a ban that the target refuses has to stop the copy before them.
+            self._write([*filterfalse(change.has_effect, filter(self._renamed.may_be_ban, all_written))])
+        return change.copy(changes)
 
     def _delete(self, items: Sequence[Stored], snap_token: str) -> None:
         bundled = []
         for item in items:
-            ids = item.entity_id + (item.subject_id if isinstance(item, RelationTuple) else "")
-            if self._is_ringward or not _SEPARATOR.search(ids):
+            if self._is_ringward or fits_any_bundle(item.key if isinstance(item, Attribute) else item):
                 bundled.append(item)
             else:
                 self._delete_by_filter(item, snap_token)

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from itertools import product
 
 from ringward.model.attributes import Attribute
-from ringward.model.errors import RulesUnavailable
+from ringward.model.errors import InvalidSchema, RulesUnavailable
 from ringward.model.periods import Relationship
 from ringward.model.renames.names import Rename
 from ringward.model.snapshot import decode_snap_token
@@ -29,10 +29,12 @@ from ringward.proto.ringward.v1 import backup_pb2 as backup
 from ringward.proto.ringward.v1.feed_pb2 import FeedChange
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
+from ringward.tools.client.cel_text import NotPrintable
 from ringward.tools.client.connection import NodeClient
 from ringward.tools.client.data_text import DataItem, DataPattern
-from ringward.tools.client.pages import read_items
+from ringward.tools.client.pages import read_items, read_schema
 from ringward.tools.client.retries import RetryingCaller
+from ringward.tools.client.schema_text import print_definition
 from ringward.tools.transfer.backup.catalog import read_versions, versions_up_to
 from ringward.tools.transfer.backup.rename_history import renames_in, renames_of
 from ringward.tools.transfer.backup.schema_versions import VersionRules
@@ -115,6 +117,14 @@ class RenamedRows:
     def target_rules(self) -> VersionRules | None:
         """The rules of the target's versions, as they were last read."""
         return self._target.rules
+
+    def target_schema(self) -> CompiledSchema | None:
+        """Return the target's latest version, which a Permify is asked for; None if it cannot be compiled here."""
+        if self._is_target_ringward:
+            return self._target.rules.latest if self._target.rules else None
+        with suppress(InvalidSchema, NotPrintable, RulesUnavailable):
+            return compile_schema(print_definition(read_schema(self._target.node)))
+        return None
 
     @property
     def write_order(self) -> WriteOrder:

@@ -231,11 +231,7 @@ class Reconciler:
         return (each for each in candidates if each.wanted != INVALID and phase in (None, self._phase_of(each)))
 
     def _needs_transaction(self, mixed: Iterable[Difference]) -> bool:
-        for each in mixed:
-            member = [(each.entity_type, each.name)]
-            is_addition = each.subject_type and each.stored is None  # a value replaces at least the default
-            self._mixed.expect(1, added=_member_set_by(each), removed=() if is_addition else member)
-        self._finish_write()  # its revocations may leave nothing to grant
+        self._mixed.size = sum(1 for _ in islice(mixed, 2))
         return self._mixed.needs_transaction()
 
     def _phase_of(self, found: Difference) -> RepairPhase:
@@ -352,7 +348,7 @@ class Reconciler:
             self._writing = batch, pool.map(write, _whole_entities(batch.differences))
 
     def _write_atomically(self, batch: _RepairBatch, confirmed: list[Difference], pool: Executor) -> None:
-        """Write the changes that the node accepts in one transaction, or else in another safe way if there is one."""
+        """Write the changes that the node accepts in one transaction, or else in phases if the schema has no bans."""
         if len(batch.differences) > MAX_ROWS:
             self.report.split_reason = TOO_MANY_ROWS
         changes = self._without_held_back(confirmed)
@@ -374,8 +370,6 @@ class Reconciler:
             for phase in RepairPhase:
                 own = [each for each in changes if self._phase_of(each) is phase]
                 self._start_write(written._replace(differences=own), pool)
-        elif self._mixed.may_split():
-            self._start_write(written, pool)
         else:
             self.report.split_reason = reason
 
