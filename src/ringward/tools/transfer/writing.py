@@ -43,9 +43,11 @@ REFUSALS = frozenset({
 })  # fmt: skip
 """The codes with which a node refuses what a write contains."""
 
+TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
+"""The reason with which a node refuses too many items."""
+
 _NO_SCHEMA = "ERROR_CODE_SCHEMA_NOT_FOUND"
 _NO_BUNDLE = "ERROR_CODE_BUNDLE_NOT_FOUND"
-_TOO_MANY = "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
 _SEPARATOR = re.compile("[@:|]")
 _CHANGES_PER_CALL = 100  # each has several items, and by default a node accepts 1000 items
 
@@ -154,7 +156,7 @@ class BatchWriter:
         try:
             self.run_as_bundle(deletion_of([item.key if isinstance(item, Attribute) else item for item in items]))
         except CallFailed as error:
-            if error.reason != _TOO_MANY or len(items) == 1:
+            if error.reason != TOO_MANY or len(items) == 1:
                 raise
             middle = len(items) // 2
             self.delete(items[:middle])

@@ -78,6 +78,7 @@ def test_more_writes_than_a_call_takes_share_a_bundle(copy, monkeypatch):
         (BOTH, ("crew:x#member@user:lee@example.com",)),
         (BOTH, ("shed:a$tags|string[]:a:b",)),
         (BOTH, ("shed:a$tags|string[]:",)),
+        (BOTH, ("shed:a$tags|string[]:a,closed ",)),
     ],
 )
 def test_a_row_that_no_bundle_can_spell_stops_the_copy(copy, deleted, written):
@@ -85,6 +86,15 @@ def test_a_row_that_no_bundle_can_spell_stops_the_copy(copy, deleted, written):
     assert commits == []
     assert "cannot spell" in result.stderr
     assert SPLIT in result.stderr
+
+
+def test_such_a_row_is_named_among_too_many_writes(target, tmp_path):
+    write_version(target, SCHEMA)
+    file = tmp_path / "rows.txt"
+    file.write_text("\n".join([*(f"crew:x#member@user:u{number}" for number in range(1000)), MAILED[0]]))
+    with permify(target.address, {}) as address, connected(replace(target.access, address=address)) as other:
+        assert f"cannot spell {MAILED[0]!r}" in command(other, "import", file, code=2).stderr
+    assert not rows_of(target)
 
 
 def test_such_rows_are_copied_on_request(copy, source, target):

@@ -20,12 +20,12 @@ from ringward.tools.client.connection import CallFailed, NodeClient
 from ringward.tools.client.data_text import DataItem
 from ringward.tools.client.retries import RetryingCaller
 from ringward.tools.transfer.bans.stored_states import key_named_by
-from ringward.tools.transfer.writing import BatchWriter, deletion_of, fits_any_bundle, write_items
+from ringward.tools.transfer.writing import TOO_MANY, BatchWriter, deletion_of, fits_any_bundle, write_items
 
 _ROWS_PER_WRITE = 1000  # by default
 _MAX_BUNDLE_BYTES = 4_000_000  # a server takes messages of 4 MiB
 _PLAIN_ID = re.compile(r"[\w.+-]{1,128}|\*", re.ASCII)
-_PLAIN_VALUE = re.compile(r"[\w ,.+/-]+")
+_PLAIN_VALUE = re.compile(r"[\w ,.+/-]+(?<! )")  # Permify trims the text of a row
 
 
 def commit_with_base_calls(node: NodeClient, change: PatternChange, *, is_validated: bool) -> str:
@@ -35,15 +35,25 @@ def commit_with_base_calls(node: NodeClient, change: PatternChange, *, is_valida
         is_validated: Whether the latest schema is known to admit the written rows.
     """
     deleted = [*map(key_named_by, change.delete)]
-    if deleted or len(change.write) > _ROWS_PER_WRITE:
-        unfit = [*filterfalse(fits_any_bundle, deleted), *filterfalse(_has_text, change.write)]
-        fault = next((f"the target can do that only with a bundle, which cannot spell {row}" for row in unfit), "")
-        if change.write and not is_validated:
-            fault = "the target's schema cannot be read here"
-        if not fault:
-            return _run_as_bundle(node, deletion_of(deleted), _writing_of(change))
-        if deleted:
-            raise CallFailed(fault, grpc.StatusCode.FAILED_PRECONDITION)
+    if not deleted and len(change.write) <= _ROWS_PER_WRITE:
+        return _write(node, change)
+    unfit = [*filterfalse(fits_any_bundle, deleted), *filterfalse(_has_text, change.write)]
+    if unfit:
+        fault = f"the target needs a bundle for that, which cannot spell {str(unfit[0])!r}"
+    elif change.write and not is_validated:
+        fault = "the target's schema cannot be compiled here"
+    else:
+        return _run_as_bundle(node, deletion_of(deleted), _writing_of(change))
+    if not deleted:
+        try:
+            return _write(node, change)  # the target may have a higher limit
+        except CallFailed as error:
+            if error.reason != TOO_MANY:
+                raise
+    raise CallFailed(fault, grpc.StatusCode.FAILED_PRECONDITION)
+
+
+def _write(node: NodeClient, change: PatternChange) -> str:
     return write_items(RetryingCaller(node), node.tenant, change.write, only_adds=True)
 
 

@@ -286,8 +286,8 @@ class ChangeCopier:
         hint = "; if it needs a newer schema, copy with --schemas" if can_follow_schemas else ""
         if is_ban and not self._options.allows_rejected_bans:
             raise CallFailed(
-                f"it refuses {items[0]}: {refusal}{hint}. The row may be a ban, so no further grant is copied; write a"
-                " schema that admits it there and go on, or skip it with --allow-rejected-bans",
+                f"it refuses {items[0]}: {refusal}{hint}. The row may be a ban, so no further grant is copied. If a"
+                " schema can admit it, write that there and go on; otherwise skip it with --allow-rejected-bans",
                 grpc.StatusCode.FAILED_PRECONDITION,
             )
         self.refused += 1
