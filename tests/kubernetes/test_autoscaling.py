@@ -10,7 +10,7 @@ def test_pods_come_and_go_with_the_load_and_get_their_share(release):
     release.deploy(
         "--wait",
         autoscaling={"enabled": True, "minReplicas": 1, "maxReplicas": 3, "scaleDownSeconds": 5},
-        config__distributed__forward="all",  # by default, no check as cheap as these goes to a peer
+        cluster__forward="all",  # by default, no check as cheap as these goes to a peer
         config__server__max_connection_age="5s",
         database__uriSecret__name="ringward",
         replicas=1,

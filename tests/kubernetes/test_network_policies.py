@@ -19,7 +19,7 @@ def test_only_the_named_pods_reach_each_port(release):
     for name, labels in NEIGHBOURS.items():
         cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": labels}})
     values = {"database__uriSecret__name": "ringward", "replicas": 2, "size": "small", "migrations__by": "job"}
-    release.deploy(**values, config__distributed__forward="all", networkPolicy=release.three_az_network())
+    release.deploy(**values, cluster__forward="all", networkPolicy=release.three_az_network())
     for name in NEIGHBOURS:
         cluster.kubectl("run", "pod", "--namespace", name, "--image=example/application:1")
     first, second = pods = release.wait_for_pods(2)
