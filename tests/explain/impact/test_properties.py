@@ -29,7 +29,7 @@ from tests.support.naive import NaiveEvaluator
 @pytest.mark.extended
 def test_the_report_counts_exactly_the_checks_that_differ(edit, batch, cache_bytes):
     case, *texts = edit
-    both = [compile_schema(text) for text in texts]
+    both = [compile_schema(f"{text}entity robot {{}}") for text in texts]  # a type that no relation names
     reader = MemoryReader(case.tuples, case.attributes)
     reader.longest_stretch = batch
     with pytest.MonkeyPatch.context() as patch:
