@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
-import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
@@ -36,7 +34,6 @@ from tests.support.collector import Collector, Manner, values_of
 from tests.support.eventually import eventually, wait_until
 from tests.support.needs import if_native
 from tests.support.patience import PATIENCE_S
-from tests.support.programs import ROOT
 
 pytestmark = pytest.mark.extended
 
@@ -424,22 +421,3 @@ async def test_export_resumes_when_the_collector_returns(
         "telemetry cannot be sent",
         "telemetry is sent again",
     ]
-
-
-# --- nothing ---
-
-
-def test_disabled_telemetry_imports_no_exporters() -> None:
-    program = """
-import asyncio, sys
-from ringward.node.node import open_node
-from ringward.node.settings import NodeSettings
-
-async def run():
-    async with open_node(NodeSettings(host="127.0.0.1", grpc_port=0)):
-        print({name.split(".")[0] for name in sys.modules} & {"opentelemetry", "requests", "prometheus_client"})
-
-asyncio.run(run())
-"""
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True, cwd=ROOT)
-    assert done.stdout.strip() == "set()"

@@ -48,7 +48,7 @@ from ringward.transport.addresses import is_every_interface, wanted_address
 
 if TYPE_CHECKING:
     from ringward.storage.base import Storage
-from ringward.telemetry.tracing import Tracer
+    from ringward.telemetry.tracing import Tracer
 
 log = structlog.get_logger(__name__)
 
