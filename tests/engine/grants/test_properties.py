@@ -291,7 +291,11 @@ async def verify(store, case, periods, seen):
 
 
 @pytest.mark.parametrize(
-    "examples", [pytest.param(40, marks=pytest.mark.slow), pytest.param(1000, marks=pytest.mark.extended)]
+    "examples",
+    [
+        pytest.param(40, marks=pytest.mark.slow),
+        pytest.param(1000, marks=[pytest.mark.extended, pytest.mark.timeout(1800)]),  # ten minutes on a shared core
+    ],
 )
 def test_the_list_is_sound_and_complete(runner, store, is_wide, examples, monkeypatch):
     if is_wide:
