@@ -9,9 +9,11 @@ from ringward.proto.ringward.v1.feed_pb2 import FeedRequest
 from ringward.tools.client.feed import follow_to_present, item_of
 from ringward.tools.client.pages import readable_snap_token
 from ringward.tools.transfer.backup.catalog import write_version
+from ringward.tools.transfer.bans import mixed_change
+from ringward.tools.transfer.following import change_copier
 from tests.support.filled_nodes import command, rows_of
 from tests.tools.transfer.backup.copies import catch_up
-from tests.tools.transfer.crossed_crews import BOTH, CROSSED, SPLIT, sheds_opened
+from tests.tools.transfer.crossed_crews import BOTH, CROSSED, ENDING, SPLIT, sheds_opened
 
 pytestmark = pytest.mark.slow
 
@@ -119,3 +121,13 @@ def test_braces_in_a_revoked_id_are_no_placeholder(copy, target, name):
     copy(f"--write={grant}")
     assert copy(f"--delete={grant}")[1] == [{grant}]
     assert {*rows_of(target)} >= {OLD_GRANT, OLD_BAN}
+
+
+def test_a_target_without_large_transactions_loses_no_new_end(copy, target, monkeypatch):
+    write_version(target, SCHEMA)
+    copy(*(f"--write={each}" for each in BOTH))
+    monkeypatch.setattr(mixed_change, "APPLY_PARTS", "/ringward.v1.Changes/Unknown")
+    monkeypatch.setattr(change_copier, "_CHANGES_AT_ONCE", 1)
+    result, commits = copy(*(f"--write={each} {ENDING}" for each in BOTH), code=2)
+    assert SPLIT in result.stderr
+    assert commits == []

@@ -12,7 +12,7 @@ import grpc
 from google.protobuf.message import Message
 
 from ringward.model.attributes import Attribute, EntityAttribute
-from ringward.model.periods import Relationship
+from ringward.model.periods import ALWAYS, Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1.changes_pb2 import ApplyResponse
 from ringward.schema.compiled import CompiledSchema
@@ -128,7 +128,10 @@ class MixedChange:
         try:
             return caller.call(APPLY_PARTS, first, ApplyResponse, *further).snap_token
         except CallFailed as error:
-            if error.code is not grpc.StatusCode.UNIMPLEMENTED:
+            # The other calls merge new times with the stored ones, which a change must replace.
+            replacing = (row for item in items if isinstance(item, PatternChange) for row in item.write)
+            sets_times = any(isinstance(row, Relationship) and row.period != ALWAYS for row in replacing)
+            if error.code is not grpc.StatusCode.UNIMPLEMENTED or sets_times:
                 raise
         change = joined([item if isinstance(item, PatternChange) else PatternChange(write=[item]) for item in items])
         return commit_with_base_calls(self.node, change, is_validated=self._schema is not None)
