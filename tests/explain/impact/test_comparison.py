@@ -38,6 +38,7 @@ ROWS = [
     *("folder:top#viewer@team:staff#member", "folder:top#guest@team:empty#member"),
     *("doc:1#banned@user:eve", "doc:2#owner@user:ann"),
 ]
+WITH_GUESTS = "entity guest {}" + SCHEMA.replace("= (edit or", "= (edit or public or")
 CONTEXT = "; these checks need context data, or fail"
 
 
@@ -82,6 +83,35 @@ async def test_a_changed_rule_on_context_is_unknown_though_it_holds_without_cont
     impact = (await edited(reader, "data.risk", "data.danger", schema))["doc.view"]
     assert impact.summary == [f"unknown: 1 user may gain or lose it on 1 doc, such as ann on doc:2{CONTEXT}"]
     assert (impact.may_widen, impact.may_narrow) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("allows", "line"),
+    [
+        ("public", "narrows: every guest loses it on 1 doc, such as doc:1"),
+        ("(public and safe(public))", f"unknown: every guest may lose it on 1 doc, such as doc:1{CONTEXT}"),
+        ("(public and owner)", "unchanged for the stored data"),
+    ],
+)
+async def test_a_removed_type_loses_what_attributes_and_rules_allowed_it(reader, allows, line):
+    report = await edited(reader, "entity guest {}", "", WITH_GUESTS.replace("or public or", f"or {allows} or"))
+    assert report["doc.view"].summary == [line]
+    assert (report["doc.view"].may_widen, report["doc.view"].may_narrow) == (False, "guest" in line)
+    assert report["doc.edit"].summary == ["unchanged"]
+
+
+async def test_a_removed_type_loses_a_permission_that_is_edited_too(reader):
+    draft = WITH_GUESTS.replace("entity guest {}", "").replace(" not banned", "")
+    report = await compared(reader, Plan(compile_schema(WITH_GUESTS)), Plan(compile_schema(draft)))
+    assert report["doc.view"].summary == [
+        "widens: 1 user gains it on 1 doc, such as eve on doc:1",
+        "narrows: every guest loses it on 1 doc, such as doc:1",
+    ]
+
+
+async def test_a_new_type_gains_nothing_from_a_permission_that_already_allows_anyone(reader):
+    report = await edited(reader, "entity guest {}", "entity guest {} entity invoice {}", WITH_GUESTS)
+    assert [impact.summary for impact in report.values()] == [["unchanged"]] * 3
 
 
 async def test_reordered_operands_need_no_read(reader):

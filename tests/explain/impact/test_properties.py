@@ -23,6 +23,8 @@ from tests.support.listings import listed
 from tests.support.memory_reader import MemoryReader
 from tests.support.naive import NaiveEvaluator
 
+_NO_MEMBERS = compile_schema("entity user {}")
+
 
 @settings(max_examples=200, deadline=None)
 @given(edit=edits(), batch=st.sampled_from([1, 200]), cache_bytes=st.sampled_from([1_200, 1 << 20]))
@@ -54,6 +56,23 @@ def test_the_report_counts_exactly_the_checks_that_differ(edit, batch, cache_byt
                 assert found.keys() == expected.keys()
                 for kind, checks in expected.items():
                     assert_counts(found[kind], checks)
+
+
+@settings(max_examples=200, deadline=None)
+@given(edit=edits())
+@pytest.mark.extended
+def test_a_removed_type_loses_exactly_what_it_had(edit):
+    case, stored, draft = edit
+    both = [compile_schema(f"{stored}entity robot {{}}"), compile_schema(draft)]
+    report = asyncio.run(compared(MemoryReader(case.tuples, case.attributes), *map(Plan, both)))
+    for member in both[0].reach:
+        changes = report.get(".".join(member), pb.PermissionImpact()).changes
+        found = {change.kind: change for change in changes if change.subject_type == "robot"}
+        # The draft never allows a robot, so the report treats it like a schema that denies everything.
+        expected = _changed_checks(case, [both[0], _NO_MEMBERS], member, ("robot", ""), {})
+        assert found.keys() == expected.keys()
+        for kind, checks in expected.items():
+            assert_counts(found[kind], checks)
 
 
 def _subject_types(both):

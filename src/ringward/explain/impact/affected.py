@@ -38,7 +38,7 @@ class AffectedMembers:
     thread.
 
     Attributes:
-        members: The members that are defined differently, or depend on one that is.
+        members: The members that are defined differently, depend on one that is, or could allow a removed type.
         linked: With the names of both schemas.
         reported: Every permission, and every affected relation.
     """
@@ -50,7 +50,11 @@ class AffectedMembers:
         old = dict(_definitions(before.schema, pairs.renamed))
         redefined = pairs.redefined | {one for one in new | old if new.get(one) != old.get(one)}
         # The draft's graph is enough: a member that has lost a dependency is itself redefined.
-        self.members: Set[MemberKind] = reachable(redefined, lambda one: new_graph.edges[one] + new_graph.arrows[one])
+        changed = reachable(redefined, lambda one: new_graph.edges[one] + new_graph.arrows[one])
+        # A subject of an undeclared type is never allowed, so a removed type loses what attributes and rules gave it.
+        removed = [RelationTarget(kind) for kind in before.schema.entities if kind not in after.schema.entities]
+        for_anyone = _in_results(pairs, (one for one, reach in before.schema.reach.items() if removed and reach.anyone))
+        self.members: Set[MemberKind] = {*changed, *for_anyone}
         self.linked: Set[MemberKind] = {*linked_members(before), *linked_members(after)}
         self.edited: Set[tuple[str, str]] = frozenset()
         entities = [entity for schema, _ in sides for entity in schema.entities.values()]
@@ -61,7 +65,8 @@ class AffectedMembers:
         passes: list[tuple[RelationTarget, MemberKind]] = []
         for kind, name in filter(self.members.__contains__, self.reported):
             targets = (one for schema, names in sides for one in subject_types(schema, kind, names.name(kind, name)))
-            found = map(RelationTarget._make, _in_results(pairs, targets))
+            found = {*map(RelationTarget._make, _in_results(pairs, targets if (kind, name) in changed else ()))}
+            found.update(removed if (kind, name) in for_anyone else ())
             # Of usersets, compare only the types that some relation can hold.
             passes += [(target, (kind, name)) for target in found if not target.relation or target in declared]
         self.passes = in_pass_order(passes)

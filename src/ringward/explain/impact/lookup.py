@@ -59,6 +59,8 @@ class BatchLookup:
         self.target = target
         self.bits = SubjectBits()
         self._before, self._after = sides
+        was_declared, is_declared = (target.type in one.plan.schema.entities for one in sides)
+        self._is_removed = was_declared and not is_declared  # then the second side allows no subject of the type
         self._difference = difference
         self.among = among
         self._among = None if among is None else sorted(among)
@@ -80,7 +82,7 @@ class BatchLookup:
             for one in (self._before, self._after)
         )
         before = await self._solve(self._before, old_places, {})
-        after = await self._solve(self._after, new_places, before)
+        after = {} if self._is_removed else await self._solve(self._after, new_places, before)
         pairs = zip(old_places, new_places, strict=True)
         extents = [(before.get(old, (0, 0)), after.get(new, (0, 0))) for old, new in pairs]
         if self._among is None:
