@@ -13,6 +13,7 @@ from hypothesis import HealthCheck, Phase, given, settings
 
 from ringward.api.settings import DecisionLogSettings, OperationsSettings, RestSettings, WatchSettings
 from ringward.convert import attribute_to_proto, context_to_proto, tuple_to_proto
+from ringward.explain.impact.draft_times import DraftComparison
 from ringward.model.current_call import StalenessBound
 from ringward.node.node import open_node
 from ringward.node.settings import ClusterSettings, DatabaseEngine, DatabaseSettings, GrpcTransport
@@ -238,3 +239,26 @@ async def send_into(fault, caller, call, end):
     await asyncio.gather(sending, return_exceptions=True)
     # The node should see that its callers have left before the statement goes on.
     await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("setup", ["rest, embedded", *if_extended("native, embedded", "grpcio, embedded")])
+async def test_a_comparison_that_is_cancelled_in_its_own_task(caller, monkeypatch):
+    has_begun, has_ended = asyncio.Event(), asyncio.Event()
+
+    async def endless(_comparison):
+        has_begun.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            has_ended.set()
+
+    monkeypatch.setattr(DraftComparison, "run", endless)
+    write = CALLS["schemaWrite"]._replace(tenant=f"tenant-{next(_numbers)}")
+    compare = CALLS["insightCompareSchema"].having(schema="entity user {}")._replace(tenant=write.tenant)
+    await caller.succeed(write)
+    with no_cycles():
+        sending = asyncio.create_task(caller.send(compare))
+        await has_begun.wait()
+        sending.cancel()
+        await asyncio.gather(sending, has_ended.wait(), return_exceptions=True)
+        await caller.succeed(write)  # lets the cancelled call unwind

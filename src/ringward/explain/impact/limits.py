@@ -55,12 +55,16 @@ class ComparisonSlots:
         """
         of_tenant = self._tenants.setdefault(tenant, asyncio.Semaphore(self._per_tenant))
         waited = " after waiting for another comparison" if of_tenant.locked() or self._running.locked() else ""
+        limit = asyncio.timeout(limit_s)
         try:
-            async with asyncio.timeout(limit_s) as limit, of_tenant, self._running:
+            async with limit, of_tenant, self._running:
                 await work()
         except LimitExceeded as error:
             return str(error)
         except TimeoutError:
             if not limit.expired():
                 raise
+        finally:
+            # The timeout refers to this task, which would keep the comparison in memory if it is cancelled here.
+            del limit
         return f"the time limit of {limit_s:.4g} s was reached{waited}"
