@@ -11,7 +11,7 @@ from contextlib import closing, suppress
 import grpc
 import pytest
 
-from ringward_client import Attribute, Client
+from ringward_client import Attribute, CallFailed, Client
 from ringward_client.clients import stored_rows
 from ringward_client.outbox import committed, leases
 from ringward_client.pytest_plugin import ringward_django
@@ -143,6 +143,9 @@ def test_a_faulty_history_leaves_no_difference_and_never_goes_back(
                     application.migrate(number)
                 kill_a_worker_in_a_delivery(script, application, network)
             while len(network.delayed) < 5 and not writers[0].done():
+                # Commits leave a backlog to the worker, and may send nothing until it is gone.
+                with suppress(CallFailed, application.errors):
+                    application.deliver()
                 time.sleep(0.05)
         finally:
             is_over.set()
