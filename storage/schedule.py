@@ -19,7 +19,8 @@ from ringward.model.errors import FailedPrecondition
 from ringward.model.periods import ALWAYS, Period, Relationship
 from ringward.model.tuples import RelationTuple
 from ringward.storage.base import Changeset
-from ringward.storage.tables import TUPLES, Index, Table
+from ringward.storage.reads import TupleFilter
+from ringward.storage.tables import TUPLES, Index, Restriction, Table, restriction_of
 
 PENDING = "pending"
 ACTIVE = "active"
@@ -88,6 +89,11 @@ class ScheduleChange(NamedTuple):
 def relationship_of(values: Iterable[Any]) -> Relationship:
     """Return the relationship and its period, for the values of ``SCHEDULE.columns``."""
     return Relationship(*ScheduleRow.of(values)[:2])
+
+
+def pending_restriction(where: TupleFilter, *, or_ending: bool) -> Restriction:
+    """Return what ``ScheduleStore.read_pending`` selects; every row that is not pending waits for its end."""
+    return restriction_of(where) if or_ending else {**restriction_of(where), "state": (PENDING,)}
 
 
 def has_periods(changesets: Iterable[Changeset]) -> bool:

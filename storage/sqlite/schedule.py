@@ -22,6 +22,7 @@ from ringward.storage.schedule import (
     ScheduleRow,
     encode_period,
     has_begun_or_ended,
+    pending_restriction,
     periods_after,
     relationship_of,
     schedule_change,
@@ -30,7 +31,7 @@ from ringward.storage.sqlite.feed import SqliteChangeReader
 from ringward.storage.sqlite.layout import CREATED, LIVE, ROWS_PER_COMMIT, LayoutFeature, mark_layout
 from ringward.storage.sqlite.pages import SqliteSelection, read_page
 from ringward.storage.sqlite.reader import STATEMENT_COST, CommitRange, Execute, Reader, run_in_slices
-from ringward.storage.tables import TUPLES, restriction_of
+from ringward.storage.tables import TUPLES
 from ringward.storage.versions import MAX_SCHEDULE_CHANGES, ScheduleVersion
 
 NEXT_DUE = "SELECT min(due_at) FROM schedule INDEXED BY schedule_by_tenant_time WHERE tenant = ? AND due_at IS NOT NULL"
@@ -238,7 +239,7 @@ class SqliteSchedule:
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest, *, or_ending: bool = False
     ) -> Page[Relationship]:
         """See ScheduleStore."""
-        restriction = {**restriction_of(where), "state": (PENDING, ACTIVE) if or_ending else (PENDING,)}
+        restriction = pending_restriction(where, or_ending=or_ending)
         selection = SqliteSelection(SCHEDULE, tenant, self._commit_range.number_of(snapshot), restriction)
         found = await read_page(self._reader, self._commit_range, selection=selection, page=page, make=relationship_of)
         await self._feed.ensure_kept(tenant, snapshot)

@@ -1,8 +1,12 @@
 """A database clock that stands still until a test sets it, for the embedded store and for PostgreSQL."""
 
 import tempfile
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
+
+from ringward.storage.postgres.settings import PostgresSettings
+from ringward.storage.postgres.store import PostgresStorage
+from ringward.storage.sqlite import SqliteStorage
 
 START = 2_000_000_000  # in 2033
 
@@ -34,6 +38,17 @@ class DatabaseClock:
             written.write_text(str(self()))
             written.chmod(0o644)
             written.rename(self._file)
+
+    async def open_store(self):
+        """A store that follows this clock."""
+        if self.uri:
+            return await PostgresStorage.open(PostgresSettings(self.uri))
+        return await SqliteStorage.open(None, clock=self)
+
+
+def clock_of(engine, databases):
+    """A context manager with the clock of a new store. engine: ``sqlite`` or ``postgres``."""
+    return postgres_clock(databases) if engine == "postgres" else nullcontext(DatabaseClock())
 
 
 @contextmanager

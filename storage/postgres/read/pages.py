@@ -147,7 +147,7 @@ class _PostgresPager:
     async def _fetch(
         self, statement: str, first: int, limit: int, restriction: Restriction, *more: object
     ) -> Sequence[asyncpg.Record]:
-        values = (allowed if column in _LISTED else allowed[0] for column, allowed in restriction.items())
+        values = (allowed if column in _LISTED else _only(*allowed) for column, allowed in restriction.items())
         return await self._reads.fetch(
             self._selection.snapshot, statement, self._selection.tenant, first, limit, *values, *more
         )
@@ -157,6 +157,11 @@ class _PostgresPager:
         # Two columns describe the scan. The id and the table's columns follow.
         end = 3 + len(self._selection.table.columns)
         return (row[2:end] for row in rows if row[2] is not None)
+
+
+def _only(value: str) -> str:
+    """Return the value of a column that is compared with ``=``, so that a second one fails instead of being ignored."""
+    return value
 
 
 @lru_cache(maxsize=256)

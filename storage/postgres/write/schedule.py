@@ -19,17 +19,16 @@ from ringward.storage.postgres.read.snapshot_query import is_searchable
 from ringward.storage.postgres.snapshots import LIVE, visible, visible_version
 from ringward.storage.reads import Page, PageRequest, TupleFilter
 from ringward.storage.schedule import (
-    ACTIVE,
     DUE_AT,
-    PENDING,
     SCHEDULE,
     TRANSITIONS_PER_COMMIT,
     VERSION_COLUMNS,
     ScheduleRow,
     TransitionsDue,
+    pending_restriction,
     relationship_of,
 )
-from ringward.storage.tables import TUPLES, restriction_of
+from ringward.storage.tables import TUPLES
 from ringward.storage.versions import ScheduleVersion
 
 _ROWS_PER_STATEMENT = 1000
@@ -146,12 +145,7 @@ class PostgresSchedule:
         self, tenant: str, snapshot: Snapshot, where: TupleFilter, page: PageRequest, *, or_ending: bool = False
     ) -> Page[Relationship]:
         """See ScheduleStore."""
-        selection = PostgresSelection(
-            SCHEDULE,
-            tenant,
-            snapshot,
-            {**restriction_of(where), "state": (PENDING, ACTIVE) if or_ending else (PENDING,)},
-        )
+        selection = PostgresSelection(SCHEDULE, tenant, snapshot, pending_restriction(where, or_ending=or_ending))
         return await read_page(self._reads, selection=selection, page=page, make=relationship_of)
 
 

@@ -4,17 +4,25 @@ from __future__ import annotations
 
 from contextlib import asynccontextmanager
 
+import pytest
+
 from ringward.api.rpc.data import DataService
 from ringward.explain.impact.previewer import PreviewService
 from ringward.proto.ringward.v1 import preview_pb2 as pb
 from ringward.proto.ringward.v1.changes_pb2 import ApplyRequest
 from ringward.schema.compiler import compile_schema
-from ringward.storage.sqlite.store import SqliteStorage
 from ringward.tools.client.change_request import PatternChange, apply_request
 from ringward.tools.client.data_text import DataPattern, parse_item
+from tests.support.database_clock import START, DatabaseClock
 from tests.support.pipeline import Pipeline
 
-NOW = 2_000_000_000  # 2033-05-18T03:33:20Z
+NOW = START  # 2033-05-18T03:33:20Z
+
+
+def property_runs(many):
+    """Parameters for a property: the store, and how many examples it gets."""
+    extended = (pytest.param(*each, marks=pytest.mark.extended) for each in (("sqlite", many), ("postgres", 100)))
+    return pytest.mark.parametrize(("engine", "examples"), [("sqlite", 10), *extended])
 
 
 def change(*write, delete=(), require=(), forbid=()):
@@ -52,8 +60,8 @@ class PreviewedTenant:
 
 
 @asynccontextmanager
-async def tenant_with(schema, *rows, clock=lambda: NOW):
-    storage = await SqliteStorage.open(None, clock=clock)
+async def tenant_with(schema, *rows, clock=None):
+    storage = await (clock or DatabaseClock()).open_store()
     try:
         tenant = PreviewedTenant(storage)
         await tenant.store(schema)

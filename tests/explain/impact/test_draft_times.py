@@ -20,8 +20,9 @@ from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import AtomicChange, Changeset
 from tests.explain.impact.comparing import KINDS, edits
-from tests.explain.impact.previewing import NOW, tenant_with
+from tests.explain.impact.previewing import NOW, property_runs, tenant_with
 from tests.support.cases import IDS
+from tests.support.database_clock import clock_of
 from tests.support.naive import NaiveEvaluator
 
 SCHEMA = """
@@ -127,9 +128,9 @@ async def test_a_time_limit_after_the_present_leaves_a_gain_possible(monkeypatch
     assert (impact.may_widen, bool(impact.incomplete)) == (True, True)
 
 
-@pytest.mark.parametrize("examples", [10, pytest.param(150, marks=pytest.mark.extended)])
+@property_runs(150)
 @pytest.mark.slow
-def test_the_report_agrees_with_all_checks_at_all_times(examples):
+def test_the_report_agrees_with_all_checks_at_all_times(databases, engine, examples):
     @settings(max_examples=examples, deadline=None, suppress_health_check=list(HealthCheck))
     @given(edit=edits(), is_loaded=st.booleans(), data=st.data())
     def holds(edit, is_loaded, data):
@@ -138,7 +139,8 @@ def test_the_report_agrees_with_all_checks_at_all_times(examples):
         stored = Changeset(
             [*rows], case.attributes, periods={row: each for row, each in rows.items() if each != ALWAYS}
         )
-        report = asyncio.run(_compared(texts, stored, is_loaded=is_loaded))
+        with clock_of(engine, databases) as clock:
+            report = asyncio.run(_compared(texts, stored, clock, is_loaded=is_loaded))
         both = [compile_schema(text) for text in texts]
         for impact in report.values():
             _assert_agree(impact, both, rows, case.attributes)
@@ -146,11 +148,11 @@ def test_the_report_agrees_with_all_checks_at_all_times(examples):
     holds()
 
 
-async def _compared(texts, stored, *, is_loaded):
-    time = NOW - 10  # so that some starts and ends are due, and not applied
-    async with tenant_with(texts[0], clock=lambda: time) as tenant:
+async def _compared(texts, stored, clock, *, is_loaded):
+    clock.set(-10)  # so that some starts and ends are due, and not applied
+    async with tenant_with(texts[0], clock=clock) as tenant:
         await tenant.storage.apply("t1", AtomicChange(writes=[stored]))
-        time = NOW
+        clock.set(0)
         if is_loaded:
             await tenant.pipeline.load()
         return await compare(tenant, texts[1], examples=100)

@@ -24,8 +24,9 @@ from ringward.storage.reads import AttributeFilter, KnownEntities, PageRequest, 
 from ringward.tools.client.change_request import PatternChange, apply_request, delete_request
 from ringward.tools.client.data_text import DataPattern
 from tests.explain.impact.comparing import KINDS, SUBJECTS, assert_counts
-from tests.explain.impact.previewing import NOW, tenant_with
+from tests.explain.impact.previewing import NOW, property_runs, tenant_with
 from tests.support.cases import ATTRIBUTES, IDS, TYPES, cases, fitting_tuples
+from tests.support.database_clock import clock_of
 from tests.support.listings import listed
 from tests.support.naive import NaiveEvaluator
 
@@ -66,27 +67,27 @@ def changes(draw):
     return text, stored, apply_request("t1", PatternChange(require, forbid, deletes, written))
 
 
-@pytest.mark.parametrize("examples", [10, pytest.param(500, marks=pytest.mark.extended)])
+@property_runs(500)
 @pytest.mark.slow
-def test_the_preview_equals_the_real_change(examples):
+def test_the_preview_equals_the_real_change(databases, engine, examples):
     @settings(max_examples=examples, deadline=None, suppress_health_check=list(HealthCheck))
     @given(case=changes(), is_loaded=st.booleans(), tested=st.sampled_from([0, 8]))
     def holds(case, is_loaded, tested):
-        with pytest.MonkeyPatch.context() as patch:
+        with pytest.MonkeyPatch.context() as patch, clock_of(engine, databases) as clock:
             patch.setattr(lookup, "_MAX_TESTED_SUBJECTS", tested)
-            outcome = asyncio.run(_preview_and_apply(*case, is_loaded=is_loaded))
+            outcome = asyncio.run(_preview_and_apply(*case, clock, is_loaded=is_loaded))
         if outcome:
             _assert_agree(compile_schema(case[0]), *outcome)
 
     holds()
 
 
-async def _preview_and_apply(text, stored, request, *, is_loaded):
+async def _preview_and_apply(text, stored, request, clock, *, is_loaded):
     """The report, and the rows before and after the real change; None if both calls refuse in the same words."""
-    time = NOW - 10
-    async with tenant_with(text, clock=lambda: time) as tenant:
+    clock.set(-10)
+    async with tenant_with(text, clock=clock) as tenant:
         await tenant.storage.apply("t1", AtomicChange(writes=[stored]))
-        time = NOW
+        clock.set(0)
         if is_loaded:
             await tenant.pipeline.load()
         before = await _state(tenant.storage)

@@ -2,10 +2,7 @@
 
 import pytest
 
-from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.store import PostgresStorage
-from ringward.storage.sqlite import SqliteStorage
-from tests.support.database_clock import DatabaseClock, postgres_clock
+from tests.support.database_clock import clock_of
 
 
 def pytest_generate_tests(metafunc):
@@ -19,17 +16,12 @@ def pytest_generate_tests(metafunc):
 
 @pytest.fixture
 def clock(request, databases):
-    if request.param == "sqlite":
-        yield DatabaseClock()
-    else:
-        with postgres_clock(databases) as made:
-            yield made
+    with clock_of(request.param, databases) as made:
+        yield made
 
 
 @pytest.fixture
 async def store(clock):
-    opened = await (
-        PostgresStorage.open(PostgresSettings(clock.uri)) if clock.uri else SqliteStorage.open(None, clock=clock)
-    )
+    opened = await clock.open_store()
     yield opened
     await opened.close()

@@ -69,6 +69,14 @@ async def test_a_start_and_an_end_are_transactions_of_the_feed(store, clock):
     assert await state(store, commits[0].snapshot) == ({ANN: period(10, 20)}, {})
 
 
+@pytest.mark.parametrize("where", [TupleFilter(), DOC, TupleFilter("doc", relation=tuples(ANN)[0].relation)])
+async def test_the_rows_that_will_end_are_listed_with_those_that_will_start(store, where):
+    await grant(store, ANN, end=10)
+    await grant(store, BEN, start=10)
+    page = await store.schedule.read_pending("t1", await head_of(store), where, PageRequest(10), or_ending=True)
+    assert {str(row): times for row, times in page.items} == {ANN: period(end=10), BEN: period(10)}
+
+
 @pytest.mark.parametrize("start", [None, 10], ids=["active", "pending"])
 async def test_every_write_replaces_the_times(store, start):
     (row,) = tuples(ANN)
