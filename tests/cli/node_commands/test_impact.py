@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+from ringward.cli.node_commands.impact import ImpactOptions
+from ringward.proto.ringward.v1 import insight_pb2 as pb
 from tests.support.commands import SCHEMA
 from tests.support.programs import node
 
@@ -37,6 +39,37 @@ def test_a_pipeline_fails_in_the_chosen_direction(ringward, draft, option, code)
     assert any(one["may_widen"] for one in json.loads(result.stdout)["access"]) == (draft == ANY_SIZE)
     ringward("schema", "write", "-", f"--fail-on-{option}", stdin=draft, code=3 if code == 3 else 0)
     assert ringward("schema", "read").stdout.strip() == (SCHEMA if code == 3 else draft).strip()
+
+
+def test_a_new_type_that_gains_public_documents_stops_a_pipeline_until_it_is_allowed(ringward):
+    ringward("data", "write", "document:2$public|boolean:true")
+    draft = SCHEMA + "entity guest {}"
+    gate = ("schema", "write", "-", "--fail-on-gain")
+    allowed = (*gate, "--allow-gain", "guest:*")
+    assert "every guest gains it on 1 document" in ringward(*gate, stdin=draft, code=3).output
+    assert "did you mean 'guest:*'?" in ringward(*gate, "--allow-gain", "guest", stdin=draft, code=2).stderr
+    for wider in (draft + " entity robot {}", draft.replace("size < 10", "size < 100")):
+        ringward(*allowed, stdin=wider, code=3)
+    ringward(*allowed, stdin=draft)
+    ringward("check", "document:2#view@guest:g")
+
+
+@pytest.mark.parametrize(
+    ("gaining", "incomplete", "is_accepted"),
+    [
+        (["guest", "guest#friend"], "", True),
+        (["guest"], "the time limit was reached", False),
+        (["guest", ""], "", False),
+        ([], "", False),
+    ],
+)
+def test_an_allowed_type_excuses_only_gains_that_are_known_to_be_its_own(gaining, incomplete, is_accepted):
+    options = ImpactOptions(fail_on_gain=True, allow_gain=["guest:*"], fail_on_loss=False, time_limit=1, examples=None)
+    impact = pb.PermissionImpact(may_widen=True, incomplete=incomplete)
+    impact.changes.add(kind=pb.ACCESS_CHANGE_KIND_LOSS, subject_type="user")
+    for subject_type in gaining:
+        impact.changes.add(kind=pb.ACCESS_CHANGE_KIND_GAIN, subject_type=subject_type)
+    assert (not options.violations([impact])) == is_accepted
 
 
 @pytest.mark.slow

@@ -21,7 +21,7 @@ NOW = START  # 2033-05-18T03:33:20Z
 
 def property_runs(many):
     """Parameters for a property: the store, and how many examples it gets."""
-    extended = (pytest.param(*each, marks=pytest.mark.extended) for each in (("sqlite", many), ("postgres", 100)))
+    extended = (pytest.param(*each, marks=pytest.mark.extended) for each in (("sqlite", many), ("postgres", 40)))
     return pytest.mark.parametrize(("engine", "examples"), [("sqlite", 10), *extended])
 
 

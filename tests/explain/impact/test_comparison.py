@@ -86,18 +86,23 @@ async def test_a_changed_rule_on_context_is_unknown_though_it_holds_without_cont
 
 
 @pytest.mark.parametrize(
-    ("allows", "line"),
+    ("allows", "removed", "added"),
     [
-        ("public", "narrows: every guest loses it on 1 doc, such as doc:1"),
-        ("(public and safe(public))", f"unknown: every guest may lose it on 1 doc, such as doc:1{CONTEXT}"),
-        ("(public and owner)", "unchanged for the stored data"),
+        ("public", "narrows: every guest loses it", "widens: every guest gains it"),
+        ("(public and safe(public))", "unknown: every guest may lose it", "unknown: every guest may gain it"),
+        ("(public and owner)", None, None),
     ],
 )
-async def test_a_removed_type_loses_what_attributes_and_rules_allowed_it(reader, allows, line):
-    report = await edited(reader, "entity guest {}", "", WITH_GUESTS.replace("or public or", f"or {allows} or"))
-    assert report["doc.view"].summary == [line]
-    assert (report["doc.view"].may_widen, report["doc.view"].may_narrow) == (False, "guest" in line)
-    assert report["doc.edit"].summary == ["unchanged"]
+async def test_what_attributes_and_rules_allow_comes_and_goes_with_a_type(reader, allows, removed, added):
+    with_guests = WITH_GUESTS.replace("or public or", f"or {allows} or")
+    plans = [Plan(compile_schema(text)) for text in (with_guests, with_guests.replace("entity guest {}", ""))]
+    for sides, words, directions in ((plans, removed, (False, True)), (plans[::-1], added, (True, False))):
+        report = await compared(reader, *sides)
+        view = report["doc.view"]
+        line = f"{words} on 1 doc, such as doc:1{CONTEXT if 'safe' in allows else ''}"
+        assert view.summary == [line if words else "unchanged for the stored data"]
+        assert (view.may_widen, view.may_narrow) == (directions if words else (False, False))
+        assert report["doc.edit"].summary == ["unchanged"]
 
 
 async def test_a_removed_type_loses_a_permission_that_is_edited_too(reader):
@@ -109,9 +114,10 @@ async def test_a_removed_type_loses_a_permission_that_is_edited_too(reader):
     ]
 
 
-async def test_a_new_type_gains_nothing_from_a_permission_that_already_allows_anyone(reader):
-    report = await edited(reader, "entity guest {}", "entity guest {} entity invoice {}", WITH_GUESTS)
-    assert [impact.summary for impact in report.values()] == [["unchanged"]] * 3
+async def test_a_new_type_does_not_hide_that_a_new_permission_allows_every_subject(reader):
+    draft = WITH_GUESTS.replace("entity doc {", "entity doc { permission peek = public\n")
+    report = await compared(reader, Plan(compile_schema(SCHEMA)), Plan(compile_schema(draft)))
+    assert report["doc.peek"].summary == ["widens: every subject gains it on 1 doc, such as doc:1 (it is new)"]
 
 
 async def test_reordered_operands_need_no_read(reader):

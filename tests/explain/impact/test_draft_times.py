@@ -80,6 +80,14 @@ async def test_a_later_loss_is_no_gain():
     assert (impact.may_widen, impact.may_narrow, impact.changes[0].as_of.ToJsonString()) == (False, True, LATER)
 
 
+async def test_a_new_type_gains_what_becomes_public_later():
+    folder = "entity folder {\n attribute public boolean\n permission view = public\n"
+    stored = draft("folder.view").replace("entity folder {", folder)
+    async with tenant_with(stored, "folder:f$public|boolean:true", f"doc:1#folder@folder:f from {LATER}") as tenant:
+        impact = (await compare(tenant, stored + "entity guest {}"))["doc.view"]
+    assert impact.summary == [f"widens: every guest gains it on 1 doc as of {LATER}, such as doc:1"]
+
+
 async def test_a_relationship_that_the_draft_revives_is_followed():
     async with tenant_with(SCHEMA, f"doc:1#note@user:eve from {LATER}") as tenant:
         await tenant.store(SCHEMA.replace("  relation note @user\n", ""))

@@ -59,17 +59,20 @@ def test_the_report_counts_exactly_the_checks_that_differ(edit, batch, cache_byt
 
 
 @settings(max_examples=200, deadline=None)
-@given(edit=edits())
+@given(edit=edits(), step=st.sampled_from([1, -1]))
 @pytest.mark.extended
-def test_a_removed_type_loses_exactly_what_it_had(edit):
-    case, stored, draft = edit
-    both = [compile_schema(f"{stored}entity robot {{}}"), compile_schema(draft)]
-    report = asyncio.run(compared(MemoryReader(case.tuples, case.attributes), *map(Plan, both)))
-    for member in both[0].reach:
+def test_a_removed_or_added_type_loses_or_gains_exactly_what_it_has(edit, step):
+    case, text, other = edit
+    with_robots, without = compile_schema(f"{text}entity robot {{}}"), compile_schema(other)
+    reader = MemoryReader(case.tuples, case.attributes)
+    report = asyncio.run(compared(reader, *map(Plan, [with_robots, without][::step])))
+    for member in with_robots.reach:
         changes = report.get(".".join(member), pb.PermissionImpact()).changes
-        found = {change.kind: change for change in changes if change.subject_type == "robot"}
-        # The draft never allows a robot, so the report treats it like a schema that denies everything.
-        expected = _changed_checks(case, [both[0], _NO_MEMBERS], member, ("robot", ""), {})
+        # If only one schema can allow any subject, the change for all other types stands for robots too.
+        name = "robot" if member in without.reach and without.reach[member].anyone else ""
+        found = {change.kind: change for change in changes if change.subject_type == name}
+        # A schema without robots never allows one, so the report treats it like a schema that denies everything.
+        expected = _changed_checks(case, [with_robots, _NO_MEMBERS][::step], member, ("robot", ""), {})
         assert found.keys() == expected.keys()
         for kind, checks in expected.items():
             assert_counts(found[kind], checks)

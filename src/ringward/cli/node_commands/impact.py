@@ -12,7 +12,7 @@ import grpc
 from ringward.cli.node_commands.command import FAILED, read_duration
 from ringward.cli.progress import progress_bar
 from ringward.cli.terminal import give_up, say_line, warn
-from ringward.explain.impact.summary import example_text
+from ringward.explain.impact.summary import ONLY_NARROWS, example_text
 from ringward.model.suggestions import closest_name
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.schema.compiled import CompiledSchema
@@ -33,7 +33,8 @@ class ImpactOptions:
     """The values of the options that ``impact_options`` adds.
 
     Attributes:
-        allow_gain: The permissions, as ``type.name``, whose gains --fail-on-gain accepts.
+        allow_gain: The permissions, as ``type.name``, and the types of subject, as ``type:*``, whose gains
+            --fail-on-gain accepts.
         time_limit: For comparing access, in seconds.
         examples: How many subjects to list for each change; None to list none.
     """
@@ -60,7 +61,7 @@ class ImpactOptions:
         return self.fail_on_gain or self.fail_on_loss
 
     def ensure_known(self, schemas: Iterable[CompiledSchema]) -> None:
-        """End the command if --allow-gain names a permission or relation that none of the schemas has.
+        """End the command if --allow-gain names a permission, relation or type that none of the schemas has.
 
         It takes only as many schemas as it needs.
         """
@@ -70,18 +71,20 @@ class ImpactOptions:
         for schema in schemas:
             for kind, entity in schema.entities.items():
                 known.update(f"{kind}.{name}" for name in (*entity.permissions, *entity.relations))
+                known.add(f"{kind}:*")
             if known.issuperset(self.allow_gain):
                 return
         name = next(one for one in self.allow_gain if one not in known)
         similar = closest_name(name, sorted(known))
-        hint = f"did you mean {similar!r}?" if similar else "expected TYPE.PERMISSION, such as document.comment"
-        raise click.UsageError(f"--allow-gain: the schema has no permission {name!r}; {hint}")
+        hint = (
+            f"did you mean {similar!r}?" if similar else "expected TYPE.PERMISSION, such as document.comment, or TYPE:*"
+        )
+        raise click.UsageError(f"--allow-gain: the schema has no permission or type {name!r}; {hint}")
 
     def violations(self, impacts: Sequence[pb.PermissionImpact]) -> list[str]:
         """Return a line for each of --fail-on-gain and --fail-on-loss that the results violate."""
-        widened = (_name(one) for one in impacts if one.may_widen and self.fail_on_gain)
         names = {
-            "gain": [name for name in widened if name not in self.allow_gain],
+            "gain": [_name(one) for one in impacts if one.may_widen and self.fail_on_gain and not self._accepts(one)],
             "lose": [_name(one) for one in impacts if one.may_narrow and self.fail_on_loss],
         }
         return [f"someone {verb}s or may {verb} {', '.join(found)}" for verb, found in names.items() if found]
@@ -90,6 +93,12 @@ class ImpactOptions:
         """End the command if the results violate --fail-on-gain or --fail-on-loss."""
         if violations := self.violations(impacts or ()):
             give_up(*violations, code=ACCESS_CHANGES)
+
+    def _accepts(self, impact: pb.PermissionImpact) -> bool:
+        """Return whether --allow-gain names a permission, or every type of subject that may gain it."""
+        types = {f"{one.subject_type.partition('#')[0]}:*" for one in impact.changes if one.kind not in ONLY_NARROWS}
+        are_all_known = bool(types) and not impact.incomplete
+        return _name(impact) in self.allow_gain or (are_all_known and types.issubset(self.allow_gain))
 
 
 def impact_options[F: Callable[..., Any]](command: F) -> F:
@@ -100,7 +109,8 @@ def impact_options[F: Callable[..., Any]](command: F) -> F:
             "--allow-gain",
             multiple=True,
             metavar="TYPE.PERMISSION",
-            help="With --fail-on-gain, accept the gains of this permission; may be repeated.",
+            help="With --fail-on-gain, accept the gains of this permission, or as TYPE:* those of these subjects;"
+            " may be repeated.",
         ),
         click.option("--fail-on-loss", is_flag=True, help="Exit with 3 if anyone loses access, or may."),
         click.option(

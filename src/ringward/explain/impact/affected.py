@@ -38,7 +38,8 @@ class AffectedMembers:
     thread.
 
     Attributes:
-        members: The members that are defined differently, depend on one that is, or could allow a removed type.
+        members: The members that are defined differently, depend on one that is, or could allow a type that only one
+            schema declares.
         linked: With the names of both schemas.
         reported: Every permission, and every affected relation.
     """
@@ -51,9 +52,10 @@ class AffectedMembers:
         redefined = pairs.redefined | {one for one in new | old if new.get(one) != old.get(one)}
         # The draft's graph is enough: a member that has lost a dependency is itself redefined.
         changed = reachable(redefined, lambda one: new_graph.edges[one] + new_graph.arrows[one])
-        # A subject of an undeclared type is never allowed, so a removed type loses what attributes and rules gave it.
-        removed = [RelationTarget(kind) for kind in before.schema.entities if kind not in after.schema.entities]
-        for_anyone = _in_results(pairs, (one for one, reach in before.schema.reach.items() if removed and reach.anyone))
+        # A subject of an undeclared type is never allowed, so what attributes and rules allow comes and goes with a
+        # type. Where they can allow under only one schema, OTHER_SUBJECTS shows that already.
+        added_or_removed = [*map(RelationTarget, before.schema.entities.keys() ^ after.schema.entities.keys())]
+        for_anyone = _for_anyone(pairs, before.schema) & _for_anyone(pairs, after.schema) if added_or_removed else set()
         self.members: Set[MemberKind] = {*changed, *for_anyone}
         self.linked: Set[MemberKind] = {*linked_members(before), *linked_members(after)}
         self.edited: Set[tuple[str, str]] = frozenset()
@@ -66,7 +68,7 @@ class AffectedMembers:
         for kind, name in filter(self.members.__contains__, self.reported):
             targets = (one for schema, names in sides for one in subject_types(schema, kind, names.name(kind, name)))
             found = {*map(RelationTarget._make, _in_results(pairs, targets if (kind, name) in changed else ()))}
-            found.update(removed if (kind, name) in for_anyone else ())
+            found.update(added_or_removed if (kind, name) in for_anyone else ())
             # Of usersets, compare only the types that some relation can hold.
             passes += [(target, (kind, name)) for target in found if not target.relation or target in declared]
         self.passes = in_pass_order(passes)
@@ -104,6 +106,10 @@ def in_pass_order(
 
 def _in_results(pairs: NamePairs, members: Iterable[MemberKind]) -> set[MemberKind]:
     return {(kind, shown) for kind, name in members for shown in pairs.result_names(kind, name)}
+
+
+def _for_anyone(pairs: NamePairs, schema: CompiledSchema) -> set[MemberKind]:
+    return _in_results(pairs, (one for one, reach in schema.reach.items() if reach.anyone))
 
 
 def _definitions(schema: CompiledSchema, names: NameTranslation) -> Iterator[tuple[MemberKind, Hashable]]:

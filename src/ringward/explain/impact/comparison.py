@@ -17,7 +17,7 @@ from ringward.engine.lookup.equations import NOBODY, STRANGER, union
 from ringward.explain.impact.bitsets import BitExtent
 from ringward.explain.impact.data import ComparedSide, SideDifference
 from ringward.explain.impact.lookup import BatchLookup
-from ringward.explain.impact.summary import summary_of
+from ringward.explain.impact.summary import ONLY_NARROWS, ONLY_WIDENS, summary_of
 from ringward.explain.replay.masked_rules import masked_plan
 from ringward.model.errors import LimitExceeded
 from ringward.model.tuples import WILDCARD
@@ -32,8 +32,6 @@ MAX_ENTITIES = 1_000_000
 
 _PLACES_PER_BATCH = 200
 _GROUPED_AT_ONCE = 50_000
-_ONLY_WIDENS = {pb.ACCESS_CHANGE_KIND_GAIN, pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN}
-_ONLY_NARROWS = {pb.ACCESS_CHANGE_KIND_LOSS, pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS}
 
 _Found = Callable[[str, str, BitExtent, BitExtent, int], None]
 """Takes an entity id, a member's name, its subjects on both sides, and how many entities the id stands for."""
@@ -101,9 +99,9 @@ class AccessComparison:
                 incomplete=self._limits.get(member, interruption) if is_incomplete else "",
                 changes=changes,
                 may_widen=(is_incomplete and can_change(self._difference, member, gaining=True))
-                or not kinds <= _ONLY_NARROWS,
+                or not kinds <= ONLY_NARROWS,
                 may_narrow=(is_incomplete and can_change(self._difference, member, gaining=False))
-                or not kinds <= _ONLY_WIDENS,
+                or not kinds <= ONLY_WIDENS,
             )
             summarize(impact, self._sides)
             yield impact

@@ -14,6 +14,7 @@ from ringward.engine.check.check import check
 from ringward.engine.lookup.equations import OWN_ENTITY, STRANGER, DirectSubjects, Place, equations_for
 from ringward.engine.lookup.solver import Solver
 from ringward.engine.overlay import overlay_of
+from ringward.explain.impact.affected import OTHER_SUBJECTS
 from ringward.explain.impact.bitsets import BitExtent, SubjectBits
 from ringward.explain.impact.data import ComparedSide, SideDifference
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question, Verdict
@@ -59,8 +60,6 @@ class BatchLookup:
         self.target = target
         self.bits = SubjectBits()
         self._before, self._after = sides
-        was_declared, is_declared = (target.type in one.plan.schema.entities for one in sides)
-        self._is_removed = was_declared and not is_declared  # then the second side allows no subject of the type
         self._difference = difference
         self.among = among
         self._among = None if among is None else sorted(among)
@@ -81,8 +80,8 @@ class BatchLookup:
             [(kind, entity_id, one.names.name(kind, name)) for kind, entity_id, name in places]
             for one in (self._before, self._after)
         )
-        before = await self._solve(self._before, old_places, {})
-        after = {} if self._is_removed else await self._solve(self._after, new_places, before)
+        before = await self._solve(self._before, old_places, {}) if self._can_allow(self._before) else {}
+        after = await self._solve(self._after, new_places, before) if self._can_allow(self._after) else {}
         pairs = zip(old_places, new_places, strict=True)
         extents = [(before.get(old, (0, 0)), after.get(new, (0, 0))) for old, new in pairs]
         if self._among is None:
@@ -93,6 +92,10 @@ class BatchLookup:
                 self._among_bits |= self.bits.of(ids)
         only = self._among_bits
         return [((old[0] & only, old[1] & only), (new[0] & only, new[1] & only)) for old, new in extents]
+
+    def _can_allow(self, side: ComparedSide) -> bool:
+        """Return False if the schema lacks the subjects' type, since it then allows none of them."""
+        return self.target == OTHER_SUBJECTS or self.target.type in side.plan.schema.entities
 
     async def _solve(
         self, side: ComparedSide, places: Sequence[Place], of_other_side: Mapping[Place, BitExtent]

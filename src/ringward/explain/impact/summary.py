@@ -8,6 +8,9 @@ from itertools import groupby
 from ringward.explain.sentences import plural
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 
+ONLY_WIDENS = frozenset({pb.ACCESS_CHANGE_KIND_GAIN, pb.ACCESS_CHANGE_KIND_POSSIBLE_GAIN})
+ONLY_NARROWS = frozenset({pb.ACCESS_CHANGE_KIND_LOSS, pb.ACCESS_CHANGE_KIND_POSSIBLE_LOSS})
+
 _MAX_LATER_TIMES = 3  # that get a line, for each kind of change
 _WORDS = {  # the verdict, and the verb for several subjects and for one
     pb.ACCESS_CHANGE_KIND_GAIN: ("widens", "gain", "gains"),
