@@ -58,7 +58,6 @@ async def edited(reader, old, new, schema=SCHEMA):
     [
         (" not banned", "", "widens: 1 user gains it on 1 doc, such as eve on doc:1"),
         ("viewer @user @team#member", "viewer @user", "narrows: 10 users lose it on 20 docs, such as eve on doc:0"),
-        ("= owner", "= owner or public", "widens: every user but 10 gains it on 1 doc, such as doc:1"),
         ("= owner", "= owner or banned", "unchanged for the stored data"),
         ("= viewer", "= viewer or guest", "widens: 1 team#member userset gains it on 20 docs, such as empty on doc:0"),
         ("= owner", "= owner and safe(public)", f"unknown: 1 user may lose it on 1 doc, such as ann on doc:2{CONTEXT}"),
@@ -111,6 +110,25 @@ async def test_a_removed_type_loses_a_permission_that_is_edited_too(reader):
     assert report["doc.view"].summary == [
         "widens: 1 user gains it on 1 doc, such as eve on doc:1",
         "narrows: every guest loses it on 1 doc, such as doc:1",
+    ]
+
+
+async def test_a_public_document_is_gained_by_the_other_users_and_by_other_types(reader):
+    assert (await edited(reader, "= owner", "= owner or public"))["doc.view"].summary == [
+        "widens: every user but 10 gains it on 1 doc, such as doc:1",
+        "widens: every subject of another type gains it on 1 doc, such as doc:1",
+    ]
+
+
+async def test_the_line_of_one_type_does_not_hide_that_other_types_gain_too(reader):
+    stored = "entity user {} entity bot {} entity doc {\n attribute public boolean\n permission view = public\n}"
+    draft = (
+        stored.replace("= public", "= public or open(public)") + "entity guest {} rule open(public boolean) { true }"
+    )
+    report = await compared(reader, Plan(compile_schema(stored)), Plan(compile_schema(draft)))
+    assert [line.split(" it on ")[0] for line in report["doc.view"].summary] == [
+        "widens: every guest gains",
+        "widens: every subject of another type gains",
     ]
 
 

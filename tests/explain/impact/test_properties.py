@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
+from dataclasses import replace
 from itertools import product
 
 import pytest
@@ -72,7 +73,8 @@ def test_a_removed_or_added_type_loses_or_gains_exactly_what_it_has(edit, step):
         name = "robot" if member in without.reach and without.reach[member].anyone else ""
         found = {change.kind: change for change in changes if change.subject_type == name}
         # A schema without robots never allows one, so the report treats it like a schema that denies everything.
-        expected = _changed_checks(case, [with_robots, _NO_MEMBERS][::step], member, ("robot", ""), {})
+        never = replace(_NO_MEMBERS, wildcard_types=without.wildcard_types)
+        expected = _changed_checks(case, [with_robots, never][::step], member, ("robot", ""), {})
         assert found.keys() == expected.keys()
         for kind, checks in expected.items():
             assert_counts(found[kind], checks)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Sequence
 from itertools import groupby
 
 from ringward.explain.sentences import plural
@@ -22,18 +23,14 @@ _WORDS = {  # the verdict, and the verb for several subjects and for one
 
 
 def summary_of(impact: pb.PermissionImpact, *, is_new: bool = False, is_removed: bool = False) -> list[str]:
-    """Return lines such as ``widens: 3 users gain it on 2 documents, such as eve on document:plan``.
-
-    Usersets and "any subject" get a line only if no plain type of subject changes in the same way.
-    """
+    """Return lines such as ``widens: 3 users gain it on 2 documents, such as eve on document:plan``."""
     lines = []
     later: dict[pb.AccessChangeKind, list[str]] = defaultdict(list)
     for (kind, seconds), of_kind in groupby(impact.changes, lambda change: (change.kind, change.as_of.seconds)):
         changes = list(of_kind)
         later[kind] += [changes[0].as_of.ToJsonString()] if seconds else []
         if len(later[kind]) <= _MAX_LATER_TIMES:
-            plain = [change for change in changes if change.subject_type and "#" not in change.subject_type]
-            lines += [_sentence(impact, change) for change in plain or changes]
+            lines += _sentences(impact, changes)
     for kind, times in later.items():
         if rest := times[_MAX_LATER_TIMES:]:
             lines.append(f"{_WORDS[kind][0]}: also at {_counted(len(rest), 'later time')}, up to {rest[-1]}")
@@ -55,15 +52,23 @@ def example_text(entity_type: str, change: pb.AccessChange, example: pb.ChangedC
     return f"{subject} on " + (f"{entity_type}:{example.entity_id}" if example.entity_id else f"any {entity_type}")
 
 
-def _sentence(impact: pb.PermissionImpact, change: pb.AccessChange) -> str:
+def _sentences(impact: pb.PermissionImpact, changes: Sequence[pb.AccessChange]) -> list[str]:
+    """Describe the changes of one kind and time. Usersets get a line only if no named plain type does."""
+    plain = [change for change in changes if "#" not in change.subject_type]
+    if not any(change.subject_type for change in plain):
+        return [_sentence(impact, change, _noun(change)) for change in changes]
+    return [_sentence(impact, change, change.subject_type or "subject of another type") for change in plain]
+
+
+def _sentence(impact: pb.PermissionImpact, change: pb.AccessChange, noun: str) -> str:
     verdict, of_several, of_one = _WORDS[change.kind]
     kind = impact.entity_type
     example = change.examples[0]
     at_least = "at least " if impact.incomplete else ""
     if change.everyone:
-        who = f"every {_noun(change)}{f' but {change.subjects}' if change.subjects else ''} {of_one}"
+        who = f"every {noun}{f' but {change.subjects}' if change.subjects else ''} {of_one}"
     else:
-        who = f"{at_least}{_counted(change.subjects, _noun(change))} {of_one if change.subjects == 1 else of_several}"
+        who = f"{at_least}{_counted(change.subjects, noun)} {of_one if change.subjects == 1 else of_several}"
     places = [at_least + _counted(change.entities, kind)] if change.entities else []
     places += [f"every {kind} without stored data"] if change.unstored_entities else []
     entity = f"{kind}:{example.entity_id}" if example.entity_id else ""
