@@ -27,8 +27,6 @@ from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.pool import stalled
-from ringward.storage.postgres.settings import PostgresSettings
-from ringward.storage.postgres.store import PostgresStorage
 from ringward.storage.postgres.write.locks import lock_statement, locks_on_tenant
 from ringward.storage.reads import TupleFilter
 from tests.integration.timed.grants import ANN, BAN, BEN, SCHEMA, grant, period
@@ -358,7 +356,7 @@ async def test_concurrent_histories_on_three_nodes_equal_the_naive_evaluator(sto
     async with AsyncExitStack() as stack:
         stores = [store] * 3
         for number in (1, 2) if clock.uri else ():
-            stores[number] = await PostgresStorage.open(PostgresSettings(clock.uri))
+            stores[number] = await clock.open_store()
             stack.push_async_callback(stores[number].close)
         nodes = [Pipeline(each) for each in stores]
         for node in nodes if is_stalled else ():
