@@ -17,27 +17,7 @@ PAGES = [
     if page.startswith(("docs/tutorial", "docs/guides/")) and page != "docs/guides/languages.md"  # generated clients
 ]
 
-SAVE = "    def perform_create(self, serializer):\n        serializer.save(owner"
-CREATE = "    @public\n    def create(self, request):\n        return super().create(request)\n\n"
-STEPS = {
-    "docs/tutorial-django.md": {
-        "For each W009": [
-            ("rest_framework import Parent", "rest_framework import Parent, public"),
-            (SAVE, CREATE + SAVE),
-        ]
-    },
-    "docs/guides/erasure.md": {
-        "Pass `--keep-bans` or `--lift-bans`": [
-            ("--keep-bans keeps them\n", "--keep-bans keeps them…\n"),
-            ("erase user:zoe --yes", "erase user:zoe --lift-bans --yes"),
-        ]
-    },
-    "docs/guides/import-export.md": {
-        "Correct the rows, or pass `--allow-rejected-bans`": [
-            ("$ ringward import shares.csv\n", "$ ringward import shares.csv --allow-rejected-bans\n"),
-        ]
-    },
-}
+STEPS = {}
 """For each page: the words of upgrade steps in the changelog, each with the texts that a reader then replaces."""
 
 

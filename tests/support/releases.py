@@ -31,6 +31,7 @@ RELEASES = {
     "0.7.0": "3e7766cd0e2c02295f43960088791f1a6b2bdb4f",
     "0.8.0": "14f7387ab54f25eb1708abf4ee1db2eafdd615ea",
     "0.9.0": "c0d8d66c19c3eac6cbc0b980724b56d4dc88240f",
+    "0.10.0": "2adf07c76a00681098c10393fd9f14db775c9e07",
 }
 """The commit of each release, oldest first. Three had the version 0.1.0."""
 
