@@ -28,6 +28,7 @@ def line_of(grant):
     words += [flag for flag in ("direct", "partial", "bannable", "required") if getattr(grant, flag)]
     times = [str(getattr(grant, it).seconds - START) if grant.HasField(it) else "" for it in ("starts_at", "ends_at")]
     words += ["..".join(times)] if any(times) else []
+    words += [f"remains..{grant.remains_until.seconds - START}"] if grant.HasField("remains_until") else []
     words += ["via", *(link.partition("@")[2] for link in grant.chain)] if grant.chain else []
     return " ".join(words)
 

@@ -5348,21 +5348,24 @@ func (x *FilterResponse) GetSchemaVersion() string {
 }
 
 type Grant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entity        *Entity                `protobuf:"bytes,1,opt,name=entity,proto3" json:"entity,omitempty"`
-	Relation      string                 `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
-	Subject       *Subject               `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
-	Condition     string                 `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
-	Effect        Grant_Effect           `protobuf:"varint,5,opt,name=effect,proto3,enum=ringward.goclient.Grant_Effect" json:"effect,omitempty"`
-	Direct        bool                   `protobuf:"varint,6,opt,name=direct,proto3" json:"direct,omitempty"`
-	Chain         []string               `protobuf:"bytes,7,rep,name=chain,proto3" json:"chain,omitempty"`
-	StartsAt      *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=starts_at,proto3" json:"starts_at,omitempty"`
-	EndsAt        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ends_at,proto3" json:"ends_at,omitempty"`
-	Partial       bool                   `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
-	Bannable      bool                   `protobuf:"varint,11,opt,name=bannable,proto3" json:"bannable,omitempty"`
-	Required      bool                   `protobuf:"varint,12,opt,name=required,proto3" json:"required,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Entity         *Entity                `protobuf:"bytes,1,opt,name=entity,proto3" json:"entity,omitempty"`
+	Relation       string                 `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
+	Subject        *Subject               `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	Condition      string                 `protobuf:"bytes,4,opt,name=condition,proto3" json:"condition,omitempty"`
+	Effect         Grant_Effect           `protobuf:"varint,5,opt,name=effect,proto3,enum=ringward.goclient.Grant_Effect" json:"effect,omitempty"`
+	Direct         bool                   `protobuf:"varint,6,opt,name=direct,proto3" json:"direct,omitempty"`
+	Chain          []string               `protobuf:"bytes,7,rep,name=chain,proto3" json:"chain,omitempty"`
+	StartsAt       *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=starts_at,proto3" json:"starts_at,omitempty"`
+	EndsAt         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=ends_at,proto3" json:"ends_at,omitempty"`
+	Partial        bool                   `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
+	Bannable       bool                   `protobuf:"varint,11,opt,name=bannable,proto3" json:"bannable,omitempty"`
+	Required       bool                   `protobuf:"varint,12,opt,name=required,proto3" json:"required,omitempty"`
+	EndUnknown     bool                   `protobuf:"varint,13,opt,name=end_unknown,proto3" json:"end_unknown,omitempty"`
+	RemainsUntil   *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=remains_until,proto3" json:"remains_until,omitempty"`
+	RemainsUnknown bool                   `protobuf:"varint,15,opt,name=remains_unknown,proto3" json:"remains_unknown,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Grant) Reset() {
@@ -5475,6 +5478,27 @@ func (x *Grant) GetBannable() bool {
 func (x *Grant) GetRequired() bool {
 	if x != nil {
 		return x.Required
+	}
+	return false
+}
+
+func (x *Grant) GetEndUnknown() bool {
+	if x != nil {
+		return x.EndUnknown
+	}
+	return false
+}
+
+func (x *Grant) GetRemainsUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RemainsUntil
+	}
+	return nil
+}
+
+func (x *Grant) GetRemainsUnknown() bool {
+	if x != nil {
+		return x.RemainsUnknown
 	}
 	return false
 }
@@ -5698,6 +5722,9 @@ type ListGrantsResponse struct {
 	Can             CheckResult            `protobuf:"varint,3,opt,name=can,proto3,enum=ringward.goclient.CheckResult" json:"can,omitempty"`
 	SnapToken       string                 `protobuf:"bytes,4,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
 	SchemaVersion   string                 `protobuf:"bytes,5,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
+	Bans            []*Grant               `protobuf:"bytes,6,rep,name=bans,proto3" json:"bans,omitempty"`
+	Until           *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=until,proto3" json:"until,omitempty"`
+	UntilUnknown    bool                   `protobuf:"varint,8,opt,name=until_unknown,proto3" json:"until_unknown,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -5765,6 +5792,27 @@ func (x *ListGrantsResponse) GetSchemaVersion() string {
 		return x.SchemaVersion
 	}
 	return ""
+}
+
+func (x *ListGrantsResponse) GetBans() []*Grant {
+	if x != nil {
+		return x.Bans
+	}
+	return nil
+}
+
+func (x *ListGrantsResponse) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *ListGrantsResponse) GetUntilUnknown() bool {
+	if x != nil {
+		return x.UntilUnknown
+	}
+	return false
 }
 
 type LookupSubjectsResponse struct {
@@ -7075,7 +7123,7 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\n" +
 	"snap_token\x18\x02 \x01(\tR\n" +
 	"snap_token\x12&\n" +
-	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\"\xd3\x03\n" +
+	"\x0eschema_version\x18\x03 \x01(\tR\x0eschema_version\"\xe1\x04\n" +
 	"\x05Grant\x12)\n" +
 	"\x06entity\x18\x01 \x01(\v2\x19.ringward.goclient.Entity\x12\x10\n" +
 	"\brelation\x18\x02 \x01(\t\x12+\n" +
@@ -7089,7 +7137,10 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\apartial\x18\n" +
 	" \x01(\b\x12\x10\n" +
 	"\bbannable\x18\v \x01(\b\x12\x10\n" +
-	"\brequired\x18\f \x01(\b\"X\n" +
+	"\brequired\x18\f \x01(\b\x12 \n" +
+	"\vend_unknown\x18\r \x01(\bR\vend_unknown\x12@\n" +
+	"\rremains_until\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\rremains_until\x12(\n" +
+	"\x0fremains_unknown\x18\x0f \x01(\bR\x0fremains_unknown\"X\n" +
 	"\x06Effect\x12\x16\n" +
 	"\x12EFFECT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fEFFECT_GRANT\x10\x01\x12\x0e\n" +
@@ -7113,7 +7164,7 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\asubject\x18\x05 \x01(\v2\x1a.ringward.goclient.Subject\x12+\n" +
 	"\acontext\x18\x06 \x01(\v2\x1a.ringward.goclient.Context\x12\x1c\n" +
 	"\tpage_size\x18\a \x01(\rR\tpage_size\x12*\n" +
-	"\x10continuous_token\x18\b \x01(\tR\x10continuous_token\"\xdf\x01\n" +
+	"\x10continuous_token\x18\b \x01(\tR\x10continuous_token\"\xd8\x02\n" +
 	"\x12ListGrantsResponse\x12(\n" +
 	"\x06grants\x18\x01 \x03(\v2\x18.ringward.goclient.Grant\x12*\n" +
 	"\x10continuous_token\x18\x02 \x01(\tR\x10continuous_token\x12+\n" +
@@ -7121,7 +7172,10 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\n" +
 	"snap_token\x18\x04 \x01(\tR\n" +
 	"snap_token\x12&\n" +
-	"\x0eschema_version\x18\x05 \x01(\tR\x0eschema_version\"\xc0\x01\n" +
+	"\x0eschema_version\x18\x05 \x01(\tR\x0eschema_version\x12&\n" +
+	"\x04bans\x18\x06 \x03(\v2\x18.ringward.goclient.Grant\x12)\n" +
+	"\x05until\x18\a \x01(\v2\x1a.google.protobuf.Timestamp\x12$\n" +
+	"\runtil_unknown\x18\b \x01(\bR\runtil_unknown\"\xc0\x01\n" +
 	"\x16LookupSubjectsResponse\x12\x10\n" +
 	"\beveryone\x18\x01 \x01(\b\x12 \n" +
 	"\vsubject_ids\x18\x02 \x03(\tR\vsubject_ids\x12\"\n" +
@@ -7450,39 +7504,42 @@ var file_ringward_goclient_wire_proto_depIdxs = []int32{
 	5,   // 103: ringward.goclient.Grant.effect:type_name -> ringward.goclient.Grant.Effect
 	108, // 104: ringward.goclient.Grant.starts_at:type_name -> google.protobuf.Timestamp
 	108, // 105: ringward.goclient.Grant.ends_at:type_name -> google.protobuf.Timestamp
-	0,   // 106: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
-	88,  // 107: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
-	29,  // 108: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
-	19,  // 109: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
-	48,  // 110: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
-	13,  // 111: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
-	87,  // 112: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
-	0,   // 113: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
-	61,  // 114: ringward.goclient.PermissionImpact.changes:type_name -> ringward.goclient.AccessChange
-	75,  // 115: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
-	75,  // 116: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
-	95,  // 117: ringward.goclient.PreviewApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
-	75,  // 118: ringward.goclient.PreviewApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
-	101, // 119: ringward.goclient.PreviewApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
-	6,   // 120: ringward.goclient.PreviewApplyRequest.attributes:type_name -> ringward.goclient.Attribute
-	108, // 121: ringward.goclient.PreviewApplyRequest.not_after:type_name -> google.protobuf.Timestamp
-	94,  // 122: ringward.goclient.PreviewResponse.results:type_name -> ringward.goclient.PermissionImpact
-	59,  // 123: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
-	100, // 124: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
-	58,  // 125: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
-	108, // 126: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
-	108, // 127: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
-	58,  // 128: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
-	108, // 129: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
-	108, // 130: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
-	108, // 131: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
-	0,   // 132: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
-	106, // 133: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
-	134, // [134:134] is the sub-list for method output_type
-	134, // [134:134] is the sub-list for method input_type
-	134, // [134:134] is the sub-list for extension type_name
-	134, // [134:134] is the sub-list for extension extendee
-	0,   // [0:134] is the sub-list for field type_name
+	108, // 106: ringward.goclient.Grant.remains_until:type_name -> google.protobuf.Timestamp
+	0,   // 107: ringward.goclient.ItemResult.can:type_name -> ringward.goclient.CheckResult
+	88,  // 108: ringward.goclient.ItemResult.error:type_name -> ringward.goclient.ItemError
+	29,  // 109: ringward.goclient.ListGrantsRequest.metadata:type_name -> ringward.goclient.PermissionCheckRequestMetadata
+	19,  // 110: ringward.goclient.ListGrantsRequest.entity:type_name -> ringward.goclient.Entity
+	48,  // 111: ringward.goclient.ListGrantsRequest.subject:type_name -> ringward.goclient.Subject
+	13,  // 112: ringward.goclient.ListGrantsRequest.context:type_name -> ringward.goclient.Context
+	87,  // 113: ringward.goclient.ListGrantsResponse.grants:type_name -> ringward.goclient.Grant
+	0,   // 114: ringward.goclient.ListGrantsResponse.can:type_name -> ringward.goclient.CheckResult
+	87,  // 115: ringward.goclient.ListGrantsResponse.bans:type_name -> ringward.goclient.Grant
+	108, // 116: ringward.goclient.ListGrantsResponse.until:type_name -> google.protobuf.Timestamp
+	61,  // 117: ringward.goclient.PermissionImpact.changes:type_name -> ringward.goclient.AccessChange
+	75,  // 118: ringward.goclient.Precondition.must_exist:type_name -> ringward.goclient.DataFilter
+	75,  // 119: ringward.goclient.Precondition.must_not_exist:type_name -> ringward.goclient.DataFilter
+	95,  // 120: ringward.goclient.PreviewApplyRequest.preconditions:type_name -> ringward.goclient.Precondition
+	75,  // 121: ringward.goclient.PreviewApplyRequest.deletes:type_name -> ringward.goclient.DataFilter
+	101, // 122: ringward.goclient.PreviewApplyRequest.relationships:type_name -> ringward.goclient.RelationshipWrite
+	6,   // 123: ringward.goclient.PreviewApplyRequest.attributes:type_name -> ringward.goclient.Attribute
+	108, // 124: ringward.goclient.PreviewApplyRequest.not_after:type_name -> google.protobuf.Timestamp
+	94,  // 125: ringward.goclient.PreviewResponse.results:type_name -> ringward.goclient.PermissionImpact
+	59,  // 126: ringward.goclient.ReadRelationshipsRequest.filter:type_name -> ringward.goclient.TupleFilter
+	100, // 127: ringward.goclient.ReadRelationshipsResponse.relationships:type_name -> ringward.goclient.Relationship
+	58,  // 128: ringward.goclient.Relationship.tuple:type_name -> ringward.goclient.Tuple
+	108, // 129: ringward.goclient.Relationship.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 130: ringward.goclient.Relationship.ends_at:type_name -> google.protobuf.Timestamp
+	58,  // 131: ringward.goclient.RelationshipWrite.tuple:type_name -> ringward.goclient.Tuple
+	108, // 132: ringward.goclient.RelationshipWrite.starts_at:type_name -> google.protobuf.Timestamp
+	108, // 133: ringward.goclient.RelationshipWrite.ends_at:type_name -> google.protobuf.Timestamp
+	108, // 134: ringward.goclient.SchemaVersion.created_at:type_name -> google.protobuf.Timestamp
+	0,   // 135: ringward.goclient.PermissionSubjectPermissionResponse.ResultsEntry.value:type_name -> ringward.goclient.CheckResult
+	106, // 136: ringward.goclient.Values.ValuesEntry.value:type_name -> google.protobuf.Any
+	137, // [137:137] is the sub-list for method output_type
+	137, // [137:137] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_ringward_goclient_wire_proto_init() }
