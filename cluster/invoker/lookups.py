@@ -118,6 +118,7 @@ class Lookups:
         candidates = ColumnCandidates(
             at.tenant.columns,
             store=self._tenants.store,
+            read_removals=self._tenants.read_removals,
             tenant=request.tenant,
             snapshot=at.snapshot,
             can_scan=not at.state.is_writer_lost,

@@ -22,6 +22,7 @@ from ringward.cluster.tenants.index.indexes import Indexes, Residency
 from ringward.cluster.tenants.index.reader import IndexReader
 from ringward.cluster.tenants.index.unread import UnreadGap
 from ringward.cluster.tenants.preload import Preloader
+from ringward.engine.lookup.columns import ReadRemovals
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.errors import REQUEST_ERRORS
 from ringward.model.pacer import Pacer
@@ -51,6 +52,7 @@ class Tenants:
         catalog: The compiled schemas.
         lease: What the last head read has said about the read lease.
         pacer: Paces loads and other background work, by how long checks wait.
+        read_removals: Tells whether memory may have what an erasure has removed from the store.
     """
 
     _heads: HeadTracker
@@ -62,6 +64,7 @@ class Tenants:
     lease: LeaseTracker
     commit_wait: CommitWait
     pacer: Pacer
+    read_removals: ReadRemovals
 
     async def run(self, schedule: ScheduleStore, *, is_in_ring: bool) -> None:
         """Load tenants, follow the database, and apply starts and ends, until cancelled."""

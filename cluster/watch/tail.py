@@ -26,6 +26,7 @@ from ringward.storage.base import Commit, Storage
 _COMMITS_AT_ONCE = 10
 _MARK_AFTER_S = 1.0  # a tail that is behind for so long reads the head, to measure its lag
 _CHANGES_READ_AHEAD = 200  # about so many, by each cursor that is behind the tail
+_CONFIRMED_FOR_S = 1.0  # less than the pause of an erasure, so a follower that stalls during one asks the store
 _NOT_IN_TAIL = -1  # the number of a cursor that reads from the store
 _WOKEN_PER_ITERATION = 25
 """The number of followers that are woken in one iteration of the event loop.
@@ -217,6 +218,9 @@ class ChangeCursor[T]:
     reuse ids that ``at`` sees, and would be skipped. So whenever the tail reaches another epoch, the store validates
     ``at`` before the two are compared again.
 
+    An erasure removes commits from the store, but not from memory. So a cursor that is behind asks the store once a
+    second whether ``at`` can still be read.
+
     Args:
         readers: Limits the number of cursors that read from the store at once.
 
@@ -245,6 +249,8 @@ class ChangeCursor[T]:
         self._number = _NOT_IN_TAIL  # of the tail's entry to return next
         self._read_ahead: deque[Commit] = deque()  # from the store
         self._at_once = 1
+        self._now_s = asyncio.get_running_loop().time
+        self._confirmed_s = self._now_s()  # when it last read the store, or had nothing left in memory
 
     def __repr__(self) -> str:
         return f"<ChangeCursor at {self.at} of {self._tail}>"
@@ -255,6 +261,9 @@ class ChangeCursor[T]:
         If it is cancelled, the next call returns the same commit. Raises the error that ended the tail, and as
         ``Storage.feed.commits_since``.
         """
+        self._tail.ensure_running()
+        if self._read_ahead or self._number < self._tail.end:
+            await self.ensure_not_erased(self.at)
         while True:
             self._tail.ensure_running()
             if not self._read_ahead and self._needs_validation():
@@ -273,6 +282,13 @@ class ChangeCursor[T]:
             item = await self._read_from_store()
             if item is not None:
                 return item
+
+    async def ensure_not_erased(self, since: Snapshot) -> None:
+        """Raise SnapshotExpired if the store has lost rows of the commits after a snapshot, over a second ago."""
+        if self._now_s() - self._confirmed_s >= _CONFIRMED_FOR_S:
+            async with self._readers:
+                await self._storage.feed.commits_since(self._tail.tenant, since, 0)
+            self._confirmed_s = self._now_s()
 
     def _needs_validation(self) -> bool:
         tail = self._tail
@@ -318,6 +334,8 @@ class ChangeCursor[T]:
             if self._tail.position.covers(self.at) and not self._needs_validation():
                 self.at = self._tail.position
             return False
+        finally:
+            self._confirmed_s = self._now_s()
         return True
 
     async def _read_from_store(self) -> T | None:
@@ -333,6 +351,7 @@ class ChangeCursor[T]:
             # Read the head first: if no commit follows, there was none up to this snapshot.
             ahead = (await self._storage.head(self._tail.tenant)).snapshot
             commits = await self._storage.feed.commits_since(self._tail.tenant, self.at, self._at_once)
+            self._confirmed_s = self._now_s()
             if not commits:
                 self.at = ahead
                 return None

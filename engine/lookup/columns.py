@@ -7,6 +7,9 @@ a missing one gives a wrong answer.
 
 Filters run concurrently at different snapshots, in any order. Each set of candidates therefore knows the snapshots
 for which it is complete, and is not used for others.
+
+A filter names the entity of a relationship that has ended, which no snapshot shows. It must stop doing so once the
+subject is erased. So if it names a candidate with times, it asks the store whether anything was erased meanwhile.
 """
 
 from __future__ import annotations
@@ -17,11 +20,13 @@ from collections.abc import AsyncGenerator, Collection, Sequence, Set
 from contextlib import aclosing, suppress
 from contextvars import Context
 from dataclasses import dataclass, field
+from typing import Protocol
 
 from ringward.model.errors import AuthzError, FailedPrecondition, SnapshotExpired
 from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.snapshot import Snapshot
 from ringward.model.turns import give_way
+from ringward.storage.history.removals import Removals
 from ringward.storage.reads import TimedPair, TypedRelation, WithSeveral
 from ringward.storage.versions import Gap, IndexedStore, ScheduleVersion, StoreHead, Versions
 
@@ -36,6 +41,13 @@ _MAX_GAP_BYTES = 2**25
 _MAX_CLEARED = 10_000
 _IDS_PER_READ = 1_000
 _EMPTY = Snapshot.at_commit(0)
+
+
+class ReadRemovals(Protocol):
+    """``read_removals`` on the node's store."""
+
+    async def __call__(self, tenant: str, known: Removals, *, is_collected: bool) -> Removals:
+        """See ``read_removals``."""
 
 
 @dataclass(slots=True)
@@ -87,6 +99,8 @@ class ColumnTracker:
         horizon: The horizon of the last update.
         changed_at: The first head that showed the current tuples.
         timed_at: The last head at which the tenant had times; None if there was none.
+        removals: Nothing in ``timed`` was read before these.
+        confirmed_at: The head of the last update before ``removals`` was read.
         gap: The span of changes that ``several`` has not seen. The next filter reads it.
         reading: The read of the gap. It continues if the call that started it is cancelled.
     """
@@ -97,6 +111,8 @@ class ColumnTracker:
     timed_at: Snapshot | None = None
     several: dict[TypedRelation, _Several] = field(default_factory=dict)
     timed: dict[TypedRelation, _TimedRelationships] = field(default_factory=dict)
+    removals: Removals = field(default_factory=Removals)
+    confirmed_at: Snapshot = _EMPTY
     gap: Gap | None = None
     reading: asyncio.Task[AuthzError | None] | None = None
 
@@ -158,6 +174,7 @@ class ColumnCandidates:
         tracker: ColumnTracker,
         *,
         store: IndexedStore,
+        read_removals: ReadRemovals,
         tenant: str,
         snapshot: Snapshot,
         can_scan: bool = True,
@@ -167,6 +184,8 @@ class ColumnCandidates:
         self._can_scan = can_scan
         self._tracker = tracker
         self._store = store
+        self._read_removals = read_removals
+        self._removals = tracker.removals
         self._tenant = tenant
         # Drop the time: it affects only timed relationships, which are candidates anyway.
         self._snapshot = snapshot._replace(time=0)
@@ -227,6 +246,25 @@ class ColumnCandidates:
             found.append(pairs)
         return found[0] if len(found) == 1 else set[TimedPair]().union(*found)
 
+    async def confirm_timed(self) -> bool:
+        """Return whether the store still has all that ``timed`` has returned. If not, ``timed`` scans again."""
+        tracker = self._tracker
+        head = tracker.head
+        # An erasure is a write of the tenant, so it moves the tracker's head.
+        if self._can_scan and not tracker.confirmed_at.covers(head):
+            known = tracker.removals
+            found = await self._read_removals(self._tenant, known, is_collected=not _EMPTY.covers(tracker.horizon))
+            if tracker.removals is not known:
+                # Another filter has found a removal meanwhile, perhaps an earlier one than this.
+                return False
+            tracker.confirmed_at = head
+            if found is not known:
+                tracker.removals = found
+                tracker.timed = {}
+        is_confirmed = self._removals is tracker.removals
+        self._removals = tracker.removals
+        return is_confirmed
+
     def _forms(self, relation: TypedRelation) -> Sequence[TypedRelation]:
         """Return a relation under all names that it and its subjects' relation have had."""
         names = self._renames.all_names_of(relation.entity_type, relation.name)
@@ -270,7 +308,9 @@ class ColumnCandidates:
 
     async def _extend(self, relation: TypedRelation, timed: _TimedRelationships) -> AuthzError | None:
         assert timed.pairs is not None, "a relation with too many is not read again"
-        pages = self._store.scan_timed(self._tenant, self._snapshot, relation, since=timed.newest)
+        removed_at = self._tracker.removals.shown_at
+        snapshot = self._snapshot if self._snapshot.covers(removed_at) else removed_at
+        pages = self._store.scan_timed(self._tenant, snapshot, relation, since=timed.newest)
         try:
             async with aclosing(pages):
                 async for page in pages:
@@ -282,7 +322,7 @@ class ColumnCandidates:
             return error.copy()
         finally:
             timed.scan = None
-        timed.newest = self._snapshot
+        timed.newest = snapshot
         return None
 
     async def _read_gap(self, gap: Gap) -> AuthzError | None:

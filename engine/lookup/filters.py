@@ -306,7 +306,12 @@ class _ColumnTest:
 
         # A column may show a subject whose relationship has not started or has ended.
         if timed is not None:
+            named = len(self._included)
             await (self._decide_timed([*timed]) if holders is None else self._decide_by_holders([*timed], holders))
+            if (self._excluded or len(self._included) > named) and not await candidates.confirm_timed():
+                self._included.clear()
+                self._excluded.clear()
+                return await self.condition(column, listing)
         elif holders is not None:
             # There are too many timed relationships to correct the column, and the holders are the exact answer.
             return one_of(ID, holders)

@@ -8,6 +8,7 @@ an added relationship may hold its entry itself until it is deleted; see ``stora
     retention.py   which old entries are removed
     erasure.py     removes a subject's entries, deleted rows and decisions
     grants.py      finds the grants of a subject, which its erasure removes too
+    removals.py    tells a node whether its copies of the past may have been erased
     scans.py       the windows in which retention and erasure scan a table
     undo.py        reads the entries of the rows that an undo is about
 

@@ -55,6 +55,12 @@ class RecordingStore:
             tenant_ids=lambda *page: store.schemas.tenant_ids(*page),  # noqa: PLW0108 - not every fake has it
         )
 
+    @property
+    def history(self):
+        return SimpleNamespace(
+            **{name: self._recorded(name, getattr(self._store.history, name)) for name in ("read", "complete_since")}
+        )
+
     def __getattr__(self, name):
         return self._recorded(name, getattr(self._store, name))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from math import inf
 
 from ringward.cluster.invoker.cache import AnswerCache
@@ -23,6 +24,7 @@ from ringward.model.pacer import Pacer
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
 from ringward.storage.base import Storage
+from ringward.storage.history.removals import read_removals
 from ringward.storage.traced import TracedReads
 
 
@@ -89,7 +91,10 @@ class CheckStack:
         preloader = Preloader(heads, indexes, catalog=catalog, schemas=storage.schemas, patterns=settings.preload)
         store = TracedReads(storage) if is_traced else storage
         commit_wait = CommitWait(heads, is_needed=storage.lease is not None)
-        tenants = Tenants(heads, indexes, follower, preloader, store, catalog, heads.lease, commit_wait, pacer)
+        removals = partial(read_removals, storage)
+        tenants = Tenants(
+            heads, indexes, follower, preloader, store, catalog, heads.lease, commit_wait, pacer, removals
+        )
         resolver = SnapshotResolver(tenants, settings.advances_tokens, has_peers=settings.cluster is not None)
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = Evaluator(tenants, cache)

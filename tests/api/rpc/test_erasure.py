@@ -3,13 +3,14 @@
 import asyncio
 import gzip
 import json
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import replace
 
 import asyncpg
 import grpc
 import pytest
 
+from ringward.api.rpc import commit_messages
 from ringward.api.settings import DecisionLogSettings, DecisionSink, WatchSettings
 from ringward.auth.keys import Keys, is_token_subject
 from ringward.auth.settings import KeyFileSettings, OidcSettings, PresharedSettings
@@ -23,6 +24,7 @@ from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.proto.ringward.v1 import changes_pb2, erasure_pb2, insight_pb2
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.tools.replay.record_reader import RecordReader
+from tests.api.feed_calls import feed, texts
 from tests.support.client import TENANT, Client, check_request, context, explanation, tuple_message
 from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
@@ -154,6 +156,29 @@ async def test_a_watcher_gets_the_deletion_and_goes_on(any_store, monkeypatch):
             pass
         assert changes[0].tuple.subject.id == "ann"
         call.cancel()
+
+
+async def test_a_watcher_gets_no_further_part_of_a_large_commit(monkeypatch):
+    responses = commit_messages.CommitMessages.responses
+
+    async def erase_after_the_first(*arguments, **options):
+        async with aclosing(responses(*arguments, **options)) as parts:
+            yield await anext(parts)
+            await erase(client)
+            async for part in parts:
+                yield part
+
+    monkeypatch.setattr(commit_messages.CommitMessages, "responses", erase_after_the_first)
+    monkeypatch.setattr(commit_messages, "MAX_RESPONSE_BYTES", 80)  # one change in each part
+    monkeypatch.setattr(commit_messages, "_MAX_CHUNK_BYTES", 0)
+    monkeypatch.setattr("ringward.cluster.watch.tail._CONFIRMED_FOR_S", 0)
+    async with node_with(DatabaseSettings(), watch=WatchSettings(enabled=True)) as (client, channel):
+        await client.write_schema(SCHEMA)
+        async with feed(channel) as read:
+            await client.write("doc:1#viewer@user:ann", f"doc:2#viewer@user:{ZOE}")
+            assert texts(await read()) == ["+doc:1#viewer@user:ann"]
+            with pytest.raises(grpc.aio.AioRpcError, match="erased"):
+                await read()
 
 
 @pytest.mark.slow

@@ -12,9 +12,10 @@ import pytest
 from ringward.cluster.watch import tail as tail_module
 from ringward.cluster.watch.tail import ChangeCursor, Tail
 from ringward.cluster.watch.tails import Tails
+from ringward.model.erasure import Erasure, SubjectMentions
 from ringward.model.errors import InvalidRequest, SnapshotExpired, StorageFailed, Unavailable
 from ringward.model.snapshot import Snapshot
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import EntityRef, RelationTuple
 from ringward.storage.base import Changeset, Commit
 from ringward.storage.sqlite import SqliteStorage
 from tests.support.commit_waits import NoWait
@@ -516,3 +517,24 @@ async def test_a_large_commit_among_small_ones_is_not_held_ahead(storage, tails)
         assert await take(cursor, 2) == [1, 2]
         storage.commits_read.clear()
         assert await take(cursor, 1) == storage.commits_read == [3]
+
+
+@pytest.mark.parametrize("source", ["tail", "read ahead"])
+async def test_a_slow_follower_gets_no_erased_row_from_memory(
+    storage: CountingStorage, tails: Tails[int], monkeypatch: pytest.MonkeyPatch, source: str
+) -> None:
+    rows = tuples("doc:1#viewer@user:kim")
+    start = (await storage.head("t1")).snapshot
+    async with AsyncExitStack() as stack:
+        quick = await stack.enter_async_context(tails.following("t1", None)) if source == "tail" else None
+        await write(storage, times=2)
+        await write_to(storage, "t1", [Changeset(tuples_written=rows)])
+        deletion = await write_to(storage, "t1", [Changeset(tuples_deleted=rows)])
+        if quick:
+            await take(quick, 4)
+        slow = await stack.enter_async_context(tails.following("t1", start))
+        await take(slow, 2)
+        await storage.erase(Erasure("t1", SubjectMentions(EntityRef("user", "kim"))), deletion)
+        monkeypatch.setattr(tail_module, "_CONFIRMED_FOR_S", 0)
+        with pytest.raises(SnapshotExpired, match="erased"):
+            await slow.next(PATIENCE_S)

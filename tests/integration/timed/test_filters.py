@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
+from ringward.corrections import erasure
 from ringward.engine.decisions import ALLOWED
 from ringward.engine.lookup import columns, filters
 from ringward.model.check import Context
@@ -14,6 +15,10 @@ from ringward.model.errors import Unavailable
 from ringward.model.lookup import FilterRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple, SubjectRef
+from ringward.node.decision_log import NO_DECISION_LOG
+from ringward.node.erasure import NodeLogEraser
+from ringward.node.settings import DatabaseEngine
+from ringward.proto.ringward.v1.erasure_pb2 import EraseSubjectRequest
 from ringward.schema.compiler import compile_schema
 from ringward.storage.reads import TypedRelation
 from ringward.storage.scans import timed_scan
@@ -66,6 +71,10 @@ def selects(condition, doc="1", **row):
     return {Operator.ANY: any(found), Operator.ALL: all(found), Operator.NOT: not any(found)}[condition.operator]
 
 
+def named(condition):
+    return set(condition.values if condition.column == ID else ()).union(*map(named, condition.operands))
+
+
 async def paused_filter(node, user="ann", **options):
     """Start a filter and stop it once it has its snapshot. Returns a function that finishes it."""
     started, resumed, expansion = asyncio.Event(), asyncio.Event(), filters.EntitySearch.expansion
@@ -108,7 +117,9 @@ async def test_a_snapshot_between_two_heads_has_its_candidates(store, node):
     between = decode_snap_token(await write(store, BAN))
     await write(store, deleted=[BAN])
     await condition_for(node)
-    candidates = columns.ColumnCandidates(node.heads.known("t1").columns, store=store, tenant="t1", snapshot=between)
+    candidates = columns.ColumnCandidates(
+        node.heads.known("t1").columns, store=store, read_removals=None, tenant="t1", snapshot=between
+    )
     assert await candidates.several(TypedRelation("doc", "banned", "user", "")) == {"1"}
 
 
@@ -187,11 +198,43 @@ async def test_only_exceptions_are_named(store, node, monkeypatch, most):
     await write(store, *(f"doc:p{n}#viewer@user:ann" for n in range(20)))
     await grant(store, *(f"doc:t{n}#viewer@user:ann" for n in range(20)), end=10)
     await grant(store, ANN, "doc:2#viewer@user:ben", start=10)
-
-    def named(condition):
-        return set(condition.values if condition.column == ID else ()).union(*map(named, condition.operands))
-
     assert named(await condition_for(node)) == {"1"}
+
+
+@pytest.mark.parametrize("case", ["ended", "collected", "past the retention", "overtaken by another erasure"])
+async def test_no_node_names_an_erased_relationship(store, clock, node, monkeypatch, case):
+    async def pause(_deleted):
+        monkeypatch.setattr(erasure, "_settle", lambda _: asyncio.sleep(0))
+        if case == "overtaken by another erasure":
+            await erase("cy")
+        # Each node follows the deletion, and so keeps its memory.
+        for each in nodes:
+            await condition_for(each, "ben")
+
+    def erase(user):
+        logs = NodeLogEraser("a", NO_DECISION_LOG, store, DatabaseEngine.SQLITE, None)
+        service = erasure.ErasureService(store, node.invoker, logs=logs, is_person=lambda _: False)
+        return service.erase(EraseSubjectRequest(tenant_id="t1", subject={"type": "user", "id": user}))
+
+    nodes = (node, node_over(store))
+    await write(store, "doc:2#viewer@user:cy")
+    await grant(store, ANN, end=10)
+    await grant(store, "doc:3#viewer@user:ben", start=100)
+    clock.set(10)
+    await store.apply_due("t1")
+    for each in nodes:
+        assert named(await condition_for(each)) == {"1"}
+    if case in ("collected", "past the retention"):
+        await store.collect_garbage(0)
+    if case == "past the retention":
+        assert await store.history.remove(0)
+    monkeypatch.setattr(erasure, "_settle", pause)
+    await erase("ann")
+    for each in nodes:
+        assert [named(await condition_for(each, user)) for user in ("ann", "ben")] == [set(), {"3"}]
+        each.store.calls.clear()
+        await condition_for(each, "ben")
+        assert "scan_timed" not in each.store.calls
 
 
 async def test_times_are_read_only_after_a_change_of_a_tenant_that_has_them(store, node):

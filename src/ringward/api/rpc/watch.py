@@ -108,6 +108,8 @@ class WatchService:
                 admits = feed.admits if feed and feed.has_filter else None
                 async with aclosing(commit.responses(kind, token, admits=admits, room=room)) as responses:
                     async for response in responses:
+                        # A slow client may take long for the messages of one large commit.
+                        await cursor.ensure_not_erased(before)
                         yield response
                         is_sent = True
             if is_sent or now_s() >= due_at_s:

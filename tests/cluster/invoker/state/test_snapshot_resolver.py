@@ -88,7 +88,7 @@ def resolver_of(store: Store, replica: Replica | None = None) -> SnapshotResolve
 def tenants_of(tracker: HeadTracker) -> Tenants:
     """Tenants with heads, and nothing in memory."""
     indexes = SimpleNamespace(residency=lambda _: Residency.NONE, before_gap=lambda _: None)
-    return Tenants(tracker, indexes, None, None, None, CATALOG, tracker.lease, None, None)
+    return Tenants(tracker, indexes, None, None, None, CATALOG, tracker.lease, None, None, None)
 
 
 def with_retry(resolver: SnapshotResolver, work, bound):
