@@ -62,6 +62,8 @@ def warn_of_ignored_input(
         return  # rejected rows are imported with the options of their source
     for warning in unused_options(options, shape):
         warn(warning)
+    if options.literal_values and isinstance(source, ExportFile):
+        warn("--literal-values has no effect: the values of an export are always taken literally")
     if options.literal_ids and isinstance(source, ExportFile):
         warn("--literal-ids has no effect: the ids of an export are always taken literally")
     if choice in ("write", "force") and not has_schema:

@@ -84,7 +84,7 @@ def admit_subject_type(schema: CompiledSchema, subject_type: str, relation: str)
 
 
 def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: RelationTuple | Attribute) -> None:
-    """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban whose subject ``*`` is no wildcard.
+    """Raise InvalidRequest (VALIDATION) for a value with NaN, and for a ban with a ``*`` that is no wildcard.
 
     Args:
         restrictions: Those of ``schema``.
@@ -93,6 +93,15 @@ def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: Re
         ensure_not_nan(row)
     if WILDCARD in row and restrictions.may_be_ban(row) and (reason := _why_star_is_plain(schema, row)):
         raise InvalidRequest(f"this ban would ban nobody: {reason}", ErrorCode.VALIDATION)
+
+
+def altered_ban_fault(suspicion: str, *, option: str) -> str:
+    """Return why a command refuses a row that may be a ban, and whose id or value looks altered.
+
+    Args:
+        option: The command's option that takes the row as it is.
+    """
+    return f"{suspicion}. The row may be a ban, which would then miss its target; correct it, or pass {option}"
 
 
 def has_nan(attribute: Attribute) -> bool:
@@ -176,12 +185,14 @@ def is_only_a_grant(row: RelationTuple | Attribute, texts: Iterable[str]) -> boo
 
 
 def _why_star_is_plain(schema: CompiledSchema, row: RelationTuple | Attribute) -> str:
-    """Return why a ``*`` that seems to stand for all subjects of a type does not; empty if there is no such ``*``."""
-    if isinstance(row, Attribute):
+    """Return why a ``*`` that seems to stand for all entities of a type does not; empty if there is no such ``*``."""
+    if row.entity_id == WILDCARD:
         kind = row.entity_type
-        is_subject = kind in schema.subject_arrow_types
-        return f"{row.key} is of one {kind} with the id *, not of every {kind}" if is_subject else ""
-    if row.subject_id != WILDCARD:
+        return (
+            f"{kind}:* is one {kind} with the id *, not every {kind}, since only a subject can be a wildcard;"
+            f" write {row[2]!r} for each {kind}, or for a parent that they share"
+        )
+    if isinstance(row, Attribute) or row.subject_id != WILDCARD:
         return ""
     if row.subject_relation:
         return f"{row} names one {row.subject_type} with the id *, since a userset is never a wildcard"

@@ -8,8 +8,8 @@ import pytest
 from ringward.proto.base.v1 import service_pb2 as pb
 from ringward.schema.compiler import compile_schema
 from ringward.tools.client.change_request import PatternChange, add_request, apply_request, write_request
-from ringward.tools.client.data_text import parse_item
-from tests.support.client import TENANT, explanation
+from ringward.tools.client.data_text import DataPattern, parse_item
+from tests.support.client import TENANT, context, explanation
 
 SCHEMA = """entity user {}
 entity crew { relation member @user  relation guest @user }
@@ -62,6 +62,8 @@ async def refusal(call):
     ("text", "reason"),
     [
         ("shed:s1#barred@user:*", "add @user:* to the relation shed#barred"),
+        ("shed:*#barred@user:zoe", "shed:* is one shed with the id *"),
+        ("shed:*$risk|double:0.9", "shed:* is one shed with the id *"),
         ("shed:s1$risk|double:nan", "shed:s1$risk has NaN"),
         ("shed:s1$risks|double[]:1,nan", "shed:s1$risks has NaN"),
     ],
@@ -70,6 +72,18 @@ async def test_an_ineffective_row_is_written_only_if_that_is_asked_for(client, w
     await client.write_schema(SCHEMA)
     assert reason in await refusal(write(client, text))
     await write(client.allowing("ineffective-rows"), text)
+
+
+async def test_a_ban_on_the_entity_star_is_refused_among_others_and_in_a_context_but_can_be_deleted(client):
+    star = "shed:*#barred@user:zoe"
+    await client.write_schema(SCHEMA)
+    assert "would ban nobody" in await refusal(client.write(BAN, star))
+    assert "would ban nobody" in await refusal(client.can("shed:s1#open@user:zoe", context=context(star)))
+    await client.write("shed:*#opener@user:zoe", attributes=["shed:*$risk|double:0"])
+    await client.allowing("ineffective-rows").write(star)
+    assert not await client.can("shed:*#open@user:zoe")
+    await client.call("Changes.Apply", apply_request(TENANT, PatternChange(delete=[DataPattern.parse(star)])))
+    assert await client.can("shed:*#open@user:zoe")
 
 
 @pytest.mark.parametrize("text", ["shed:s1#barred@crew:*#member", "user:*$away|boolean:true"])

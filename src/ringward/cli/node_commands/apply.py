@@ -13,6 +13,7 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.impact import ImpactOptions, impact_options, print_impacts
+from ringward.cli.node_commands.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.preview import guard_change, preview_change
 from ringward.cli.node_commands.undo_id import say_undo_on_write
@@ -48,6 +49,7 @@ _PRECONDITION_FAILED = 1
 @click.option("--delete", multiple=True, type=_PATTERN, help="Delete what matches this.")
 @click.option("--write", multiple=True, metavar="TEXT", help="Write this item; `-` reads one from each line of input.")
 @click.option("--dry-run", is_flag=True, help="Change nothing; print who would gain and who would lose access.")
+@literal_values_option
 @impact_options
 @output_option
 def apply(
@@ -67,11 +69,14 @@ def apply(
     (see `ringward data read --help`) must have the id of an entity or of a subject. The command warns if the
     change lifts restrictions. Comparing access, for --dry-run or a --fail-on option, needs the role read.
     """
+    literal_values = more.pop("literal_values")
     options = ImpactOptions(**more)
     written = list(parse_texts(parse_item, write))
     # The command before the pipe may have failed. Going on would turn a replacement into a deletion.
     if write and not written:
         raise click.UsageError("standard input is empty, so nothing was changed; to only delete, leave out --write")
+    if not literal_values:
+        refuse_mistyped_bans(node, written)
     change = PatternChange(require, forbid, delete, written)
     if change.is_empty:
         raise click.UsageError("nothing to apply; give --require, --forbid, --delete or --write")

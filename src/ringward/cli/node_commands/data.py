@@ -19,6 +19,7 @@ from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.cascade import RELATION, CascadeOptions, delete_cascade
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.impact import ImpactOptions, impact_options, print_impacts
+from ringward.cli.node_commands.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
 from ringward.cli.node_commands.preview import guard_change, preview_change
 from ringward.cli.node_commands.undo_id import say_undo_on_write
@@ -107,6 +108,7 @@ _relations_option = click.option(
 @click.option("--from", "start", type=MOMENT, metavar="TIME", help="When the relationships start; else at once.")
 @click.option("--until", "end", type=MOMENT, metavar="TIME", help="When they end, such as 2027-01-31T17:00Z.")
 @click.option("--for", "duration", type=DURATION, help="How long they last, such as 90m, 8h or 7d.")
+@literal_values_option
 @output_option
 def write(
     node: NodeClient,
@@ -115,6 +117,7 @@ def write(
     start: datetime | None,
     end: datetime | None,
     duration: timedelta | None,
+    literal_values: bool,
     output: str,
 ) -> None:
     """Write relationships and attributes in one transaction, all of them or none.
@@ -126,6 +129,8 @@ def write(
     Exit code: 0 on success, 2 on error.
     """
     stored = list(parse_texts(parse_item, texts))
+    if not literal_values:
+        refuse_mistyped_bans(node, stored)
     if (period := _period_of(start, end, duration)) != ALWAYS:
         stored = [_timed(item, period) for item in stored]
     say_undo_on_write(node)

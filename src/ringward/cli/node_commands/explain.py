@@ -18,7 +18,7 @@ from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.questions import DENIED, ask_first_known, context_of, context_options, parse_question
 from ringward.cli.terminal import say
 from ringward.convert import context_to_proto, tuple_to_proto
-from ringward.model.attributes import Attribute
+from ringward.model.check import Context
 from ringward.model.errors import InvalidRequest
 from ringward.model.snapshot import decode_snap_token
 from ringward.model.tuples import RelationTuple
@@ -84,7 +84,14 @@ def explain(node: NodeClient, question: Sequence[str], output: str, **given: Any
         questions = parse_question(question, RelationTuple.parse)
     except InvalidRequest as error:
         raise click.UsageError(str(error)) from error
-    request = _request(node.tenant, **given)
+    request = _request(
+        node.tenant,
+        context_of(node, given),
+        paths=given["paths"],
+        at=given["at"],
+        without=given["without"],
+        schema_version=given["schema_version"],
+    )
     asked = node.at_snapshot() if request.metadata.snap_token else node
     answer = ask_first_known(questions, partial(_ask, asked, request))
     if output != "text":
@@ -103,12 +110,11 @@ def say_explanation(text: str) -> None:
 
 def _request(
     tenant: str,
+    context: Context,
     *,
     paths: str,
     at: datetime | str | None,
     without: Sequence[RelationTuple],
-    added: Sequence[RelationTuple | Attribute],
-    data: dict[str, Any],
     schema_version: str,
 ) -> pb.ExplainRequest:
     request = pb.ExplainRequest(
@@ -116,7 +122,7 @@ def _request(
         metadata=service_pb2.PermissionCheckRequestMetadata(
             schema_version=schema_version, snap_token=at if isinstance(at, str) else "", depth=DEPTH
         ),
-        context=context_to_proto(context_of(added, data)),
+        context=context_to_proto(context),
         paths=_PATHS[paths],
         without=map(tuple_to_proto, without),
     )

@@ -72,7 +72,7 @@ def grants(node: NodeClient, asked: SubjectRef, subject: SubjectRef | None, outp
         entity={"type": asked.type, "id": asked.id},
         permission=asked.relation,
         subject=subject._asdict() if subject else None,
-        context=context_to_proto(context_of(given["added"], given["data"])),
+        context=context_to_proto(context_of(node, given)),
         page_size=_PAGE_SIZE,
     )
     reader = node.at_snapshot() if given["snap_token"] else node

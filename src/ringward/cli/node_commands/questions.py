@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, islice
 from typing import Any
@@ -14,6 +14,7 @@ from google.protobuf.json_format import MessageToDict
 from ringward.cli.arguments import TextForm, parse_texts
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ClientCommand
+from ringward.cli.node_commands.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list
 from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import warn
@@ -69,7 +70,7 @@ def json_object(text: str) -> dict[str, Any]:
 
 
 def context_options[F: Callable[..., Any]](command: F) -> F:
-    """Add --with and --data, the options for the context of a question; ``context_of`` takes their values."""
+    """Add the options for the context of a question, such as --with and --data; ``context_of`` takes their values."""
     data = click.option(
         "--data", type=TextForm(json_object, "json"), default="{}", metavar="JSON", help="Context data for rules."
     )
@@ -81,15 +82,18 @@ def context_options[F: Callable[..., Any]](command: F) -> F:
         metavar="TEXT",
         help="A relationship or attribute that counts for this question alone. May be given often.",
     )
-    return added(data(command))
+    return added(literal_values_option(data(command)))
 
 
-def context_of(added: Sequence[Stored], data: dict[str, Any]) -> Context:
-    """Return the context for the values of --with and --data."""
+def context_of(node: NodeClient, given: Mapping[str, Any]) -> Context:
+    """Return the context for the values of ``context_options``, under the version of --schema-version."""
+    added: Sequence[Stored] = given["added"]
+    if not given["literal_values"]:
+        refuse_mistyped_bans(node, added, version=given["schema_version"])
     return Context(
         tuples=tuple(item for item in added if isinstance(item, RelationTuple)),
         attributes=tuple(item for item in added if isinstance(item, Attribute)),
-        data=data,
+        data=given["data"],
     )
 
 
@@ -218,7 +222,7 @@ def _condition_text(condition: Condition, *, is_inner: bool = False) -> str:
 
 
 def _asker_of(node: NodeClient, given: dict[str, Any]) -> Asker:
-    context = context_of(given["added"], given["data"])
+    context = context_of(node, given)
     return Asker.of(node, context, schema_version=given["schema_version"], snap_token=given["snap_token"], warn=warn)
 
 

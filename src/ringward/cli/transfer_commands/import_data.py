@@ -16,6 +16,7 @@ from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.import_report import held_back_problems, rejected_path, report_rows, warn_of_ignored_input
 from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
+from ringward.cli.node_commands.mistyped_bans import literal_values_option
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn
@@ -58,6 +59,7 @@ _FILE_OPTIONS = (
     "ignore_column",
     "skip_unmatched",
     "literal_ids",
+    "literal_values",
     "start_column",
     "end_column",
     "end_inclusive",
@@ -114,7 +116,8 @@ Run again after a break, it goes on where it was. Exit code: 0 all is imported, 
     "--time-zone", type=TextForm(parse_zone, "zone"), help="Of times without one: Europe/Berlin, UTC, +01:00."
 )
 @click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of rejecting them.")
-@click.option("--literal-ids", is_flag=True, help="Store ids such as * and 1.2E+11 instead of rejecting them.")
+@click.option("--literal-ids", is_flag=True, help="Store ids such as *, 1.2E+11 or a banned 7.0 as they are.")
+@literal_values_option
 @click.option(
     "--schema",
     type=click.Choice(["write", "keep", "force"]),
@@ -418,6 +421,7 @@ def _read_options(given: Mapping[str, Any]) -> FileOptions:
         ignored_columns=given["ignore_column"],
         skip_unmatched=given["skip_unmatched"],
         literal_ids=given["literal_ids"],
+        literal_values=given["literal_values"],
         start_column=given["start_column"],
         end_column=given["end_column"],
         end_inclusive=given["end_inclusive"],

@@ -14,6 +14,7 @@ import click
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
+from ringward.cli.node_commands.mistyped_bans import literal_values_option
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.terminal import give_up, say, warn
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
@@ -75,6 +76,7 @@ Exit code: 0 all is equal or repaired, 1 something differs or was refused, 2 it 
     help="Add the rows of another database. May be given often.",
 )
 @click.option("--skip-unmatched", is_flag=True, help="Skip rows that match no template instead of refusing them.")
+@literal_values_option
 @click.option("--repair", is_flag=True, help="Make Ringward equal to the rows.")
 @click.option(
     "--max-deletions",
@@ -132,7 +134,7 @@ def reconcile(node: NodeClient, places: Sequence[str], repair: bool, **given: An
         schema = compile_schema(versions[-1].text) if renames.live else _schema(node)
         with closing(Shards([*places, *given["with_shard"]])) as database:
             reconciler = Reconciler(
-                ApplicationSide(database, queries, schema, renames),
+                ApplicationSide(database, queries, schema, renames, literal_values=given["literal_values"]),
                 stored,
                 options,
                 on_difference=lambda each: None if repair else _print(str(each)),

@@ -1,4 +1,8 @@
-"""Applies the checks that rows of every file format get: wildcards, damaged ids, and names of other systems."""
+"""Applies the checks that rows of every file format get: wildcards, damaged ids, and names of other systems.
+
+An id or a value that looks altered causes a warning, since a grant with it lets nobody in. A ban with it would keep
+nobody out, so a row that may be a ban is rejected instead.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +11,12 @@ import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 
-from ringward.model.attributes import MISTYPED_LIST, Attribute
+from ringward.model.attributes import MISTYPED_LIST, Attribute, list_warning
 from ringward.model.errors import InvalidRequest
 from ringward.model.periods import ALWAYS, Relationship
+from ringward.schema.admission import altered_ban_fault
 from ringward.schema.compiled import CompiledSchema
+from ringward.schema.restrictions import Restrictions
 from ringward.tools.client.data_text import DataItem
 from ringward.tools.transfer.files.condition_cells import VALUES_ADVICE
 from ringward.tools.transfer.files.reading import FileReader, ReadContext
@@ -30,6 +36,7 @@ _DAMAGED_ID_IN_LINES = re.compile(rf":(?:{_DAMAGED_ID})(?:#|$)", re.MULTILINE).s
 _SUSPECT_CHARACTERS = re.compile(
     r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
 ).search
+_NAN_TEXT = "a value is the text NaN, which often stands for a missing value"
 _ENDED = "a relationship has ended, and is skipped"
 _NO_VALUES = (
     "a row has the condition {!r} but no column for its values, so each request may choose all of them, limits too;"
@@ -41,9 +48,9 @@ _REJECTIONS = {
 }
 _WARNINGS = {
     "point": "whole numbers seem to have got a decimal point; 7.0 and 7 are different ids",
-    "missing": "an id looks like a missing value, and is taken literally",
-    "quoted": "an id seems to be quoted with apostrophes, which are stored as part of it",
-    "misread": "an id looks like UTF-8 that was read in another encoding, and is taken literally",
+    "missing": "an id looks like a missing value",
+    "quoted": "an id seems to be quoted with apostrophes, which count as part of it",
+    "misread": "an id looks like UTF-8 that was read in another encoding",
     "typographic": "an id has a typographic quote or dash, as word processors insert; it differs from ' and -",
     "decomposed": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
 }
@@ -55,9 +62,12 @@ class FileSource(FileReader):
     Args:
         is_native: Whether the file is a validation file or a schema of Ringward, whose ids and names are taken as they
             are.
+        is_stored: False if the rows are only validated, so that a warning is enough for a ban too.
     """
 
-    def __init__(self, reader: FileReader, context: ReadContext, *, is_native: bool = False) -> None:
+    def __init__(
+        self, reader: FileReader, context: ReadContext, *, is_native: bool = False, is_stored: bool = True
+    ) -> None:
         self.warnings = context.warnings
         self.files = context.files
         self.shape = context.shape
@@ -66,8 +76,11 @@ class FileSource(FileReader):
         self._is_native = is_native
         self._has_schema = False
         self._checks_ids = not context.options.literal_ids
+        self._checks_values = not context.options.literal_values
+        self._is_stored = is_stored
         self._renamed = context.renamed
         self._schema: CompiledSchema | None = None
+        self._restrictions: Restrictions | None = None
         self._names: RowNames | None = None
         self._grants: Grants | None = None
 
@@ -78,6 +91,7 @@ class FileSource(FileReader):
             versions: The tenant's schema versions, for ``Grants``.
         """
         self._schema = schema
+        self._restrictions = Restrictions(schema) if schema else None
         if schema and not self._is_native:
             self._names = RowNames(schema, self._renamed if self._has_schema else None, self.warnings.add)
             self._grants = Grants(schema, self.warnings.add, versions=versions) or None
@@ -186,11 +200,15 @@ class FileSource(FileReader):
 
     def _checked_attribute(self, item: Attribute, line: int | str) -> Attribute | Rejected:
         value = item.value.value
-        if not {"NaN", "nan"}.isdisjoint(value if isinstance(value, tuple) else (value,)):
-            self.warnings.add("a value is the text NaN, which often stands for a missing value", line, str(item))
+        has_nan_text = not {"NaN", "nan"}.isdisjoint(value if isinstance(value, tuple) else (value,))
+        shown = item.value.mistyped_list()
+        if (shown or has_nan_text) and self._checks_values and self._may_store_ban(item):
+            suspicion = list_warning(item) or f"{item.key}: {_NAN_TEXT}"
+            return Rejected(altered_ban_fault(suspicion, option="--literal-values"), [item])
+        if has_nan_text:
+            self.warnings.add(_NAN_TEXT, line, str(item))
         # The reader of a validation file has already warned of mistyped lists.
-        shown = None if self._is_native else item.value.mistyped_list()
-        if shown:
+        if shown and not self._is_native:
             self.warnings.add(f"{item.entity_type}${item.name}: {MISTYPED_LIST}", f"{line}: read as {shown}")
         return self._check_id(item.entity_id, item, line) or item
 
@@ -215,9 +233,15 @@ class FileSource(FileReader):
                 self.warnings.add("* is stored as a plain id: its relation declares no wildcard", line)
         elif kind in _REJECTIONS:
             return Rejected(f"{text} {_REJECTIONS[kind]}; --literal-ids stores it as a plain id", [item])
+        elif self._may_store_ban(item):
+            return Rejected(altered_ban_fault(f"{text!r}: {_WARNINGS[kind]}", option="--literal-ids"), [item])
         else:
             self.warnings.add(_WARNINGS[kind], line, text)
         return None
+
+    def _may_store_ban(self, item: DataItem) -> bool:
+        """Return whether an item may be meant as a ban, whatever its value; any may if the schema is unknown."""
+        return self._is_stored and (self._restrictions is None or self._restrictions.may_be_ban(item.key))
 
 
 def _suspicion(text: str) -> str | None:

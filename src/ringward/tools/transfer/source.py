@@ -122,21 +122,21 @@ class ImportSource(Protocol):
 class RowRules:
     """Validates relationships and attributes: their names and ids, and against the schema if there is one.
 
-    Whether the schema admits a relationship depends only on its names and on whether its subject is ``*``, so the
+    Whether the schema admits a relationship depends only on its names and on which of its ids are ``*``, so the
     outcome is cached for each such shape.
     """
 
     def __init__(self, schema: CompiledSchema | None) -> None:
         self._schema = schema
         self._restrictions = Restrictions(schema) if schema else None
-        self._by_shape: dict[tuple[str, str, str, str, bool], str] = {}
+        self._by_shape: dict[tuple[str, str, str, str, bool, bool], str] = {}
 
     def fault_of(self, item: RowItem) -> str:
         """Return why an item cannot be stored, or "" if it can."""
         if not isinstance(item, Relationship):
             return self._fault_of_other(item)
         entity_type, entity_id, relation, subject_type, subject_id, subject_relation = item.key
-        shape = (entity_type, relation, subject_type, subject_relation, subject_id == WILDCARD)
+        shape = (entity_type, relation, subject_type, subject_relation, entity_id == WILDCARD, subject_id == WILDCARD)
         fault = self._by_shape.get(shape)
         if fault is None:
             fault = self._fault_of_shape(item.key)
@@ -175,9 +175,10 @@ class RowRules:
                 return fault
         if self._schema is None or self._restrictions is None:
             return ""
+        row = with_placeholder_ids(item)
         try:
-            admit_tuple(self._schema, with_placeholder_ids(item))
-            ensure_effective(self._schema, self._restrictions, with_placeholder_ids(item))
+            admit_tuple(self._schema, row)
+            ensure_effective(self._schema, self._restrictions, item if item.entity_id == WILDCARD else row)
         except AuthzError as error:
             return str(error)
         return ""

@@ -77,7 +77,7 @@ class _StoreReader:
         self._store = store
         self._context = context
         self._fields = FieldReader(document.place)
-        self._source = FileSource(store, context)
+        self._source = FileSource(store, context, is_stored=False)
         schemas = self._source.schemas()
         if not schemas:
             raise UnusableFile(f"{document.place}: the schema is missing")

@@ -25,7 +25,7 @@ entity shed {
 rule risky(risk double) { risk > 0.5 }
 """
 NEW = OLD.replace("barred", "locked").replace("relation guest @user", "").replace("(opener or guest)", "opener")
-REPORTED = ("shed:1#barred@user:zoe", "shed:1#locked@user:*", "shed:2$risk|double:nan")
+REPORTED = ("shed:1#barred@user:zoe", "shed:1#locked@user:*", "shed:*#locked@user:bob", "shed:2$risk|double:nan")
 HARMLESS = ("shed:1#guest@user:zoe", "shed:1#locked@user:ann", "shed:1#opener@user:*", "shed:1$risk|double:0.1")
 
 
@@ -46,8 +46,9 @@ def fill(node):
 
 def assert_reported(result):
     warnings = [line for line in result.stderr.lower().splitlines() if "restrict nobody" in line]
-    assert len(warnings) == 3, result.stderr
-    assert all(any(name in line for line in warnings) for name in ("#barred@", "#locked@user:*", "$risk|double:nan"))
+    assert len(warnings) == 4, result.stderr
+    names = ("#barred@", "#locked@user:*", "shed:*#locked", "$risk|double:nan")
+    assert all(any(name in line for line in warnings) for name in names)
 
 
 def test_a_restore_keeps_them(source, target, tmp_path):
@@ -55,7 +56,7 @@ def test_a_restore_keeps_them(source, target, tmp_path):
     command(source, "export", tmp_path / "acme.jsonl")
     assert_reported(command(target, "import", tmp_path / "acme.jsonl", "--dry-run"))
     assert_reported(command(target, "import", tmp_path / "acme.jsonl"))
-    assert len(rows_of(target)) == 8
+    assert len(rows_of(target)) == 9
     assert_equal(source, target)
 
 

@@ -138,6 +138,7 @@ def test_a_repair_that_may_not_read_the_history_writes_no_grant(ringward, repair
     [
         [{"barred": "eve "}],
         [{"barred": "*"}],
+        [{"id": "*", "barred": "eve"}],
         [{"member": "eve "}],
         [{"locked": "WAHR"}],
         [{"locked": "true"}, {"locked": "false"}],

@@ -62,8 +62,8 @@ class WriteSchemas(NamedTuple):
         async for rows in in_slices(change.tuples_written, _ITEMS_PER_SLICE):
             for row in rows:
                 entity_type, entity_id, relation, subject_type, subject_id, subject_relation = row
-                # Ids matter only in a wildcard, and where entity and subject may be the same. Other rows are alike.
-                if subject_id not in (WILDCARD, entity_id):
+                # Ids matter only if one is *, and where entity and subject may be the same. Other rows are alike.
+                if subject_id not in (WILDCARD, entity_id) and entity_id != WILDCARD:
                     names = (entity_type, relation, subject_type, subject_relation)
                     if names in admitted:
                         continue

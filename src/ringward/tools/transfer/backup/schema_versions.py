@@ -20,7 +20,7 @@ from ringward.api.convert_schema import schema_to_proto
 from ringward.model.attributes import Attribute
 from ringward.model.errors import AuthzError, InvalidSchema, LimitExceeded, NotFound
 from ringward.model.renames.names import Rename
-from ringward.model.tuples import RelationTuple
+from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.admission import admit_row, ensure_effective, ensure_effective_in_latest, has_nan
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.compiler import compile_schema
@@ -85,7 +85,8 @@ class VersionRules(RowRules):
 
     def warn_if_ineffective(self, item: Stored) -> None:
         """Warn of the first row of each kind that only a copy may write; ``fault_of`` does so too."""
-        kind = (*shape_of(item), is_default(item), isinstance(item, Attribute) and has_nan(item))
+        is_nan = isinstance(item, Attribute) and has_nan(item)
+        kind = (*shape_of(item), item.entity_id == WILDCARD, is_default(item), is_nan)
         if kind in self._examined or len(self._examined) >= _MAX_SHAPES:
             return
         self._examined.add(kind)

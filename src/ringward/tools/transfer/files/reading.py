@@ -64,6 +64,7 @@ class FileOptions:
     ignored_columns: Sequence[str] = ()
     skip_unmatched: bool = False
     literal_ids: bool = False
+    literal_values: bool = field(default=False, repr=False)  # the repr names the saved progress of an import
     start_column: str = ""
     end_column: str = ""
     end_inclusive: bool = False

@@ -18,8 +18,10 @@ from ringward.model.errors import AuthzError, InvalidRequest
 from ringward.model.renames.log import NO_RENAMES, RenameLog
 from ringward.model.renames.names import NO_TRANSLATION, NameTranslation
 from ringward.model.tuples import WILDCARD
+from ringward.schema.admission import altered_ban_fault
 from ringward.schema.compiled import CompiledSchema
 from ringward.schema.dependencies import MemberKind
+from ringward.schema.restrictions import Restrictions
 from ringward.sdk.rows import Row, StoredRows
 from ringward.storage.renames.twins import names_in
 from ringward.tools.client.data_text import DataItem
@@ -68,6 +70,7 @@ class ApplicationSide:
 
     Args:
         renames: The tenant's, so that a name that was dropped is refused as such.
+        literal_values: Whether a list that looks mistyped is taken as it is even if it may be a ban.
 
     Attributes:
         declared: What each template declares.
@@ -75,13 +78,21 @@ class ApplicationSide:
     """
 
     def __init__(
-        self, database: SqlDatabase, queries: Sequence[Query], schema: CompiledSchema, renames: RenameLog = NO_RENAMES
+        self,
+        database: SqlDatabase,
+        queries: Sequence[Query],
+        schema: CompiledSchema,
+        renames: RenameLog = NO_RENAMES,
+        *,
+        literal_values: bool = False,
     ) -> None:
         self.new_names = schema.new_names
         self._renames = renames
         self._database = database
         self.schema = schema
         self._rules = RowRules(schema)
+        self._restrictions = Restrictions(schema)
+        self._literal_values = literal_values
         self._matches: Counter[tuple[str, str]] = Counter()
         self._warned: set[tuple[str, str]] = set()
         with database.snapshot():
@@ -198,8 +209,10 @@ class ApplicationSide:
             raise InvalidRequest(fault)
         if isinstance(item, Attribute):
             name = (item.entity_type, item.name)
-            warning = None if name in self._warned else list_warning(item)
-            if warning:
+            warning = list_warning(item)
+            if warning and not self._literal_values and self._restrictions.may_be_ban(item):
+                raise InvalidRequest(altered_ban_fault(warning, option="--literal-values"))
+            if warning and name not in self._warned:
                 self._warned.add(name)
                 _log.warning(f"{warning} (only the first such row is shown)")
         elif item.key.subject_id == WILDCARD:
