@@ -236,7 +236,7 @@ authn:
     name: ""
     # Key in the Secret.
     key: keys.yaml
-  # The issuer of tokens. Also set `roles_claim` or `roles` in `config.authn.oidc`.
+  # The issuer of tokens. In `config.authn.oidc`, also set `roles_claim` or `roles`, and `tenants_claim` or `tenants`.
   oidc:
     # URL of the issuer.
     issuer: ""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import codecs
+import errno
 from hashlib import sha256
 from unittest.mock import patch
 
@@ -17,7 +18,7 @@ from ringward.auth.settings import KeyFileSettings
 from ringward.cli.main import main
 from ringward.config.loading import load_configuration
 from ringward.model.caller import ALL_ROLES, Role
-from ringward.model.errors import Misconfigured
+from ringward.model.errors import Misconfigured, Unauthenticated
 from tests.support.eventually import wait_until
 from tests.support.seeds import seeded
 
@@ -157,7 +158,10 @@ LEAKED_DIGEST = sha256(LEAKED.encode()).hexdigest()
 
 
 async def reloaded(path, keys, text, *, times):
-    path.write_text(text)
+    if text is None:
+        path.unlink(missing_ok=True)
+    else:
+        path.write_text(text)
     for _ in range(times):
         await keys._reload(KeyFileSettings(path))
 
@@ -181,28 +185,53 @@ async def test_a_removed_key_is_revoked_although_the_file_has_a_typo(path, field
 
 
 @pytest.mark.parametrize(
-    ("text", "times"),
+    "text",
     [
-        pytest.param(FILE + "- name: lea", 1, id="half-written"),
-        pytest.param("", 3, id="empty"),
-        pytest.param("server: {host: localhost}\n", 3, id="another file"),
+        pytest.param("".join(f"# {line}\n" for line in FILE.splitlines()), id="commented out"),
+        pytest.param("", id="empty"),
+        pytest.param("- name: sh", id="cut off"),
+        pytest.param("server: {host: localhost}\n", id="another file"),
+        pytest.param(None, id="deleted"),
     ],
 )
-async def test_a_file_that_is_no_finished_edit_revokes_no_key(path, text, times):
-    path.write_text(f"{FILE}- {{name: other, key: {LEAKED}, roles: [read], tenants: [acme]}}\n")
+async def test_the_last_key_is_revoked_once_the_file_lacks_it_twice(path, text):
+    path.write_text(FILE)
     keys = Keys(file=KeyFileSettings(path))
-    await reloaded(path, keys, text, times=times)
-    assert keys.is_file_invalid
-    assert [keys.known(f"Bearer {key}").name for key in (SECRET, LEAKED)] == ["shop", "other"]
+    shop = keys.known(f"Bearer {SECRET}")
+
+    await reloaded(path, keys, text, times=1)
+    await reloaded(path, keys, FILE, times=1)
+    await reloaded(path, keys, text, times=1)
+    assert (keys.known(f"Bearer {SECRET}"), shop.is_revoked) == (shop, False)
+
+    await reloaded(path, keys, text, times=1)
+    assert (shop.is_revoked, keys.is_file_invalid) == (True, True)
+    for header in (f"Bearer {SECRET}", None):
+        with pytest.raises(Unauthenticated):
+            await keys.authenticate(header)
+
+    await reloaded(path, keys, FILE, times=1)
+    assert (keys.known(f"Bearer {SECRET}").name, keys.is_file_invalid) == ("shop", False)
 
 
-async def test_an_invalid_file_keeps_a_key_that_is_not_one_word(path):
-    text = f"{FILE}- {{name: other, key: 'a key with blanks, and a # in it', roles: [read], tenants: [acme]}}\n"
-    path.write_text(text)
+async def test_a_failed_read_revokes_no_key(path):
+    path.write_text(FILE)
     keys = Keys(file=KeyFileSettings(path))
-    await reloaded(path, keys, text.replace("check", "chek"), times=2)
-    assert keys.known("Bearer " + SECRET)
-    assert keys.has_key("other")
+    with patch.object(type(path), "open", side_effect=OSError(errno.EMFILE, "")):
+        for _ in range(3):
+            await keys._reload(KeyFileSettings(path))
+    assert (keys.has_key("shop"), keys.is_file_invalid) == (True, True)
+
+
+@pytest.mark.parametrize("key", ["'a key with blanks, and a # in it'", "a key with blanks in it"])
+async def test_a_key_that_is_not_one_word_lasts_as_long_as_an_invalid_file_has_it(path, key):
+    entry = f"- {{name: other, key: {key}, roles: [read], tenants: [acme]}}\n"
+    path.write_text(FILE + entry)
+    keys, broken = Keys(file=KeyFileSettings(path)), FILE.replace("check", "chek")
+    await reloaded(path, keys, broken + entry, times=2)
+    assert (keys.has_key("shop"), keys.has_key("other")) == (True, True)
+    await reloaded(path, keys, f"{broken}# {entry}", times=2)
+    assert (keys.has_key("shop"), keys.has_key("other")) == (True, False)
 
 
 def test_commands_create_rotate_and_revoke_keys(path):

@@ -9,7 +9,7 @@ import pytest
 
 from ringward.auth.settings import KeyFileSettings
 from ringward.auth.token_rights import TokenRights
-from ringward.model.caller import ALL_ROLES, Role
+from ringward.model.caller import ALL_ROLES, Role, TenantScope
 from ringward.model.errors import PermissionDenied
 from ringward.node.node import open_node
 from ringward.node.settings import NodeSettings
@@ -17,8 +17,11 @@ from tests.support.client import Client
 from tests.support.issuer import RSA, oidc
 
 
-def caller(claims, roles_claim="", tenants_claim="", roles=()):
-    return TokenRights(roles_claim, tenants_claim, "ringward:", "ringward:insight", frozenset(roles)).caller(claims)
+def caller(claims, roles_claim="", tenants_claim="", roles=(), tenants=()):
+    rights = TokenRights(
+        roles_claim, tenants_claim, "ringward:", "ringward:insight", frozenset(roles), TenantScope(tenants)
+    )
+    return rights.caller(claims)
 
 
 def test_the_roles_of_all_tokens_add_to_those_of_the_claim():
@@ -29,10 +32,21 @@ def test_the_roles_of_all_tokens_add_to_those_of_the_claim():
 
 
 @pytest.mark.parametrize("claim", ["scope", "roles"])
-def test_a_token_that_names_its_tenants_is_limited_to_them_without_a_claim_for_tenants(claim):
-    tenants = caller({claim: ["ringward:admin", "ringward:tenant:acme"]}, "roles").tenants
-    assert ("acme" in tenants, "globex" in tenants) == (True, False)
-    assert not caller({claim: ["ringward:tenant:no such id"]}, "roles").tenants.is_all
+@pytest.mark.parametrize(
+    ("of_all_tokens", "named", "tenants"),
+    [
+        (["*"], [], {"*"}),
+        (["acme", "eu-*"], [], {"acme", "eu-*"}),
+        (["*"], ["acme"], {"acme"}),
+        (["*"], ["no-such-id!"], set()),
+        (["acme", "eu-*"], ["globex", "eu-1"], {"eu-1"}),
+        (["acme", "eu-*"], ["*"], {"acme", "eu-*"}),
+        (["acme", "eu-*"], ["acme*", "eu-west-*"], {"acme", "eu-west-*"}),
+    ],
+)
+def test_a_token_can_only_narrow_the_tenants_of_all_tokens(claim, of_all_tokens, named, tenants):
+    claims = {claim: ["ringward:admin", *(f"ringward:tenant:{each}" for each in named)]}
+    assert set(caller(claims, "roles", tenants=of_all_tokens).tenants.patterns) == tenants
 
 
 @pytest.mark.parametrize(
@@ -61,7 +75,7 @@ def test_roles_come_from_the_configured_claim(claim, claims, roles):
 @pytest.mark.parametrize(
     ("claim", "claims", "tenants"),
     [
-        ("", {}, ["acme", "eu-1", "7"]),
+        ("", {"org": "acme", "scope": "ringward:tenant:acme"}, []),
         ("org", {}, []),
         ("org", {"org": "acme"}, ["acme"]),
         ("org", {"org": [7, "eu-1", True]}, ["eu-1", "7"]),

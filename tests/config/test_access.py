@@ -9,7 +9,12 @@ from ringward.config.loading import load_configuration, node_settings
 
 KEY = "a-key-of-some-length"
 KEYS = {"authn.preshared.keys": KEY}
-OIDC = {"authn.oidc.issuer": "https://login.example.com", "authn.oidc.audience": "api", "authn.oidc.roles": "check"}
+OIDC = {
+    "authn.oidc.issuer": "https://login.example.com",
+    "authn.oidc.audience": "api",
+    "authn.oidc.roles": "check",
+    "authn.oidc.tenants": "*",
+}
 CLUSTER = {
     "distributed.enabled": "true",
     "distributed.address": "static://a:5000",
@@ -140,13 +145,12 @@ def test_a_key_that_was_meant_but_is_missing_stops_the_start(variables):
     assert "auth" in problem.lower()
 
 
-def test_an_empty_claim_for_tenants_does_not_give_tokens_all_tenants():
-    for configuration in (
-        load(OIDC | {"authn.oidc.tenants_claim": ""}),
-        load(OIDC, {"RINGWARD_AUTHN_OIDC_TENANTS_CLAIM": ""}),
-    ):
+def test_oidc_needs_the_tenants_of_tokens():
+    given = OIDC | {"authn.oidc.tenants": ""}
+    for configuration in (load(given), load(given, {"RINGWARD_AUTHN_OIDC_TENANTS_CLAIM": ""})):
         (problem,) = configuration.problems
-        assert "authn.oidc.tenants_claim: is empty" in problem
+        assert "authn.oidc.tenants_claim: must be given" in problem
+    assert node_settings(load(given | {"authn.oidc.tenants_claim": "org"})).auth.tenants_claim == "org"
 
 
 def test_an_empty_database_uri_does_not_select_a_local_file():
@@ -209,6 +213,39 @@ def test_a_placeholder_in_a_part_of_a_value_stops_the_start(given):
     assert "placeholder" in problem
 
 
-@pytest.mark.parametrize("key", ["$2b$12$KIXQeYyJ5lB0r9Yl", "$x7GqLm2ZpR9vTw4K", "p%4{z}<9>$-long-enough"])
+@pytest.mark.parametrize(
+    "reference",
+    [
+        "@Microsoft.KeyVault(SecretUri=https://hush.example/secrets/key/)",
+        "@microsoft.keyvault(VaultName=hush;SecretName=key)",
+        "@Microsoft.AppConfiguration(Endpoint=https://hush.example; Key=key)",
+        "keyvaultref:https://hush.example/secrets/key",
+        "secretref:hush",
+        "hush@azurekeyvault",
+        "arn:aws:secretsmanager:eu-west-1:111122223333:secret:hush",
+        "arn:aws-cn:ssm:cn-north-1:111122223333:parameter/hush",
+        "{{resolve:secretsmanager:hush}}",
+        "projects/shop/secrets/hush/versions/latest",
+        "sm://shop/hush",
+        "berglas://shop/hush",
+        "vault:secret/data/hush#key",
+        "ref+vault://secret/hush#/key",
+        "op://shop/hush/password",
+        "ENC[hush]",
+        "{cipher}hush",
+        "((hush.key))",
+        "${{ secrets.HUSH }}",
+    ],
+)
+def test_an_unresolved_reference_to_a_secret_is_neither_a_key_nor_a_database(reference):
+    for key in ("authn.preshared.keys", "database.uri"):
+        (problem,) = load({key: reference}).problems
+        assert f"{key}: is an unfilled placeholder" in problem
+        assert "hush" not in problem.lower()
+
+
+@pytest.mark.parametrize(
+    "key", ["vault-2026:Zq8mPx4LwT", "$2b$12$KIXQeYyJ5lB0r9Yl", "$x7GqLm2ZpR9vTw4K", "p%4{z}<9>$-long-enough"]
+)
 def test_a_key_with_symbols_is_no_placeholder(key):
     assert node_settings(load({"authn.preshared.keys": key})).auth == PresharedSettings((key,))

@@ -32,6 +32,7 @@ OIDC = {
     "authn.oidc.issuer": "https://login.example.com",
     "authn.oidc.audience": "api",
     "authn.oidc.roles": "check",
+    "authn.oidc.tenants": "*",
 }
 TLS = {"distributed.tls.enabled": "true", "distributed.tls.cert": "c", "distributed.tls.key": "k"}
 

@@ -20,6 +20,7 @@ OIDC = {
     "authn.oidc.issuer": "https://login.example.com",
     "authn.oidc.audience": "api",
     "authn.oidc.roles_claim": "roles",
+    "authn.oidc.tenants": "acme,eu-*",
     "server.host": "127.0.0.1",
 }
 GRPC, HTTP = "server.grpc.tls", "server.http.tls"
@@ -45,6 +46,10 @@ PROBLEMS: list[tuple[dict[str, str], str]] = [
     (PRESHARED | {"authn.preshared.keys": ""}, "authn.preshared.keys: at least one key"),
     (PRESHARED | {"authn.preshared.keys": f"{KEY},"}, "authn.preshared.keys: a key is empty"),
     (OIDC | {"authn.oidc.roles_claim": ""}, "authn.oidc.roles_claim: must be given"),
+    (OIDC | {"authn.oidc.tenants": ""}, "authn.oidc.tenants_claim: must be given"),
+    (OIDC | {"authn.oidc.tenants": "acme,"}, "authn.oidc.tenants: expected "),
+    (OIDC | {"authn.oidc.tenants": "acme globex"}, "authn.oidc.tenants: expected "),
+    (OIDC | {"authn.oidc.tenants_claim": "org"}, "authn.oidc.tenants: cannot be given with"),
     (OIDC | {"authn.oidc.roles": "check,hush"}, "authn.oidc.roles: expected some of check, read, "),
     (OIDC | {"authn.oidc.enforce_expiry": "false"}, "authn.oidc.enforce_expiry: cannot be false"),
     ({f"{GRPC}.cert": "c", f"{GRPC}.key": "k"}, f"{GRPC}.enabled: must be given"),
@@ -193,7 +198,12 @@ def test_redis_without_a_rate_limit_warns() -> None:
 
 def test_an_issuer_reaches_the_node_and_the_default_pause_spreads_its_tries() -> None:
     assert node_settings(load(OIDC)).auth == OidcSettings(
-        "https://login.example.com", "api", frozenset({"RS256", "HS256"}), unknown_key_pause_s=2.0, roles_claim="roles"
+        "https://login.example.com",
+        "api",
+        frozenset({"RS256", "HS256"}),
+        unknown_key_pause_s=2.0,
+        roles_claim="roles",
+        tenants=("acme", "eu-*"),
     )
     given = {"refresh_interval": "1m", "backoff_interval": "10s", "backoff_max_retries": "1", "clock_skew": "0"}
     given |= {"backoff_frequency": "3s", "valid_methods": "ES256", "client_ids": "web,batch"}
@@ -210,6 +220,7 @@ def test_an_issuer_reaches_the_node_and_the_default_pause_spreads_its_tries() ->
         unknown_key_pause_s=3.0,
         clock_skew_s=0.0,
         roles_claim="roles",
+        tenants=("acme", "eu-*"),
     )
 
 

@@ -31,7 +31,7 @@ pytestmark = pytest.mark.extended
 KEYS: dict[str, Any] = {"authn__method": "preshared", "authn__presharedSecret__name": "keys"}
 KEY_FILE: dict[str, Any] = {"authn__method": "preshared", "authn__keysSecret__name": "keys"}
 OIDC: dict[str, Any] = {"authn": {"method": "oidc", "oidc": {"issuer": "https://id.example.com", "audience": "a"}}}
-ROLES: dict[str, Any] = {"config__authn__oidc__roles": ["check"]}
+ROLES: dict[str, Any] = {"config__authn__oidc__roles": ["check"], "config__authn__oidc__tenants": ["*"]}
 CERTIFICATES: dict[str, Any] = {
     "authn__method": "",
     "tls__public": {"enabled": True, "secretName": "public", "clientCertificates": True},
@@ -40,8 +40,13 @@ CHOICES: dict[str, dict[str, Any]] = {
     "keys": KEYS,
     "key file": KEY_FILE,
     "roles of all tokens": OIDC | ROLES,
-    "roles claim": OIDC | {"config__authn__oidc": {"roles_claim": "scope", "enforce_expiry": True}},
-    "roles claim in a variable": OIDC | {"extraEnv": [{"name": "RINGWARD_AUTHN_OIDC_ROLES_CLAIM", "value": "scope"}]},
+    "roles claim": OIDC
+    | {"config__authn__oidc": {"roles_claim": "scope", "tenants_claim": "org", "enforce_expiry": True}},
+    "roles claim in a variable": OIDC
+    | {
+        "extraEnv": [{"name": "RINGWARD_AUTHN_OIDC_ROLES_CLAIM", "value": "scope"}],
+        "config__authn__oidc__tenants_claim": "org",
+    },
     "client certificates": CERTIFICATES,
     "client certificates, and no token": CERTIFICATES | {"authn__method": "none"},
 }
@@ -122,6 +127,8 @@ def test_helm_test_writes_with_a_client_certificate_alone() -> None:
         ({"secretEnv__RINGWARD_INSIGHT_KEYS": {"name": "a", "key": "b"}}, "since secretEnv.RINGWARD_INSIGHT_KEYS is"),
         (OIDC, "config.authn.oidc.roles_claim: must be given"),
         (OIDC | {"config__authn__oidc__roles": []}, "config.authn.oidc.roles_claim: must be given"),
+        (OIDC | {"config__authn__oidc__roles": ["check"]}, "config.authn.oidc.tenants_claim: must be given"),
+        (OIDC | ROLES | {"config__authn__oidc__tenants_claim": "org"}, "config.authn.oidc.tenants: cannot be given"),
         (OIDC | ROLES | {"config__authn__oidc__enforce_expiry": False}, "enforce_expiry: cannot be false"),
         (NO_CLUSTER_KEY, "cluster.keySecret.name: must be given"),
         (NO_CLUSTER_KEY | KEYS, "cluster.keySecret.name: must be given"),

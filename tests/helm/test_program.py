@@ -24,7 +24,7 @@ MORE: dict[str, dict[str, Any]] = {
         "authn": {"method": "oidc", "oidc": {"issuer": "https://login.example.com", "audience": "authz"}},
         "cluster__keySecret__name": "cluster",
         "config": {
-            "authn": {"oidc": {"valid_methods": ["ES256"], "roles": ["check"]}},
+            "authn": {"oidc": {"valid_methods": ["ES256"], "roles": ["check"], "tenants": ["*"]}},
             "service": {"watch": {"enabled": True}},
         },
         "database": {"uri": "postgres://app@db/ringward", "passwordSecret": {"name": "password"}},

@@ -158,4 +158,6 @@ def oidc(issuer: FakeIssuer) -> OidcSettings:
     methods = frozenset({"RS256", "HS256", "ES256"})
     client_ids = frozenset({"app"})
     roles = frozenset({Role.CHECK, Role.READ, Role.WRITE_DATA, Role.WRITE_SCHEMA})
-    return OidcSettings(issuer.url, AUDIENCE, methods, client_ids, start_tries=2, start_pause_s=0.01, roles=roles)
+    return OidcSettings(
+        issuer.url, AUDIENCE, methods, client_ids, start_tries=2, start_pause_s=0.01, roles=roles, tenants=("*",)
+    )

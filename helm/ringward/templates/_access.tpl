@@ -36,6 +36,14 @@ interface.
   {{- if not (or (include "ringward.may-be-set" (list . "authn.oidc.roles_claim")) (include "ringward.may-be-set" (list . "authn.oidc.roles"))) -}}
     {{- $problems = append $problems "config.authn.oidc.roles_claim: must be given, to say what a token may do; or name the roles of all tokens in config.authn.oidc.roles, such as [check, read]" -}}
   {{- end -}}
+  {{- if not (or (include "ringward.may-be-set" (list . "authn.oidc.tenants_claim")) (include "ringward.may-be-set" (list . "authn.oidc.tenants"))) -}}
+    {{- $problems = append $problems "config.authn.oidc.tenants_claim: must be given, to say which tenants a token may use; or name the tenants of all tokens in config.authn.oidc.tenants, such as [t1]" -}}
+  {{- end -}}
+  {{- $claim := include "ringward.setting" (list . "authn.oidc.tenants_claim" "") | fromJson -}}
+  {{- $tenants := include "ringward.setting" (list . "authn.oidc.tenants" "") | fromJson -}}
+  {{- if and $claim.value (not (has $tenants.value (list "" "[]"))) -}}
+    {{- $problems = append $problems (printf "%s: cannot be given with %s; remove one of them" $tenants.place $claim.place) -}}
+  {{- end -}}
   {{- $expiry := include "ringward.setting" (list . "authn.oidc.enforce_expiry" "true") | fromJson -}}
   {{- if and (has (lower $expiry.value) (list "0" "f" "false")) (not $expiry.unknown) -}}
     {{- $problems = append $problems (printf "%s: cannot be false, since every token needs an expiry; remove it" $expiry.place) -}}

@@ -38,6 +38,7 @@ _DIGEST = re.compile(r"[0-9a-fA-F]{64}")
 _QUOTED = re.compile(r"""(['"])(?:\\.|[^\\])*?\1""")  # as repr() writes it
 _COMMENT = re.compile(r"(?<!\S)#.*")
 _LONG_WORD = re.compile(rf"""[^\s'",\[\]{{}}]{{{_MIN_KEY_LENGTH},}}""")
+_KEY_FIELD = re.compile(r"""^[^#\n]*?\bkey: +(['"]?)(?P<value>.+?)\1 *(?:[,}]| #|\r?$)""", re.MULTILINE)
 _EMPTY_LIST = re.compile(r"^\[ *\] *\r?(\n|\Z)", re.MULTILINE)
 
 
@@ -101,22 +102,16 @@ def parse_keys(content: bytes, *, name: str) -> Sequence[NamedKey]:
     return tuple(keys.values())
 
 
-def remaining_keys(keys: Sequence[NamedKey], *, valid: bytes, invalid: bytes) -> Sequence[NamedKey]:
-    """Return the keys that an edit has neither removed nor commented out, although its result can't be parsed.
-
-    A file that has none of the keys is not taken for an edit: it may be empty by accident, or another file.
-
-    Args:
-        keys: The keys in force.
-        valid: The content from which they were read.
-        invalid: The content after the edit.
-    """
-    before = _mentioned_digests(valid)
-    after = _mentioned_digests(invalid)
-    if not any(key.digest in after for key in keys):
-        return keys
-    # A key with blanks or quotes in it is found in neither text, and stays.
-    return [key for key in keys if key.digest in after or key.digest not in before]
+def remaining_keys(keys: Sequence[NamedKey], invalid: bytes) -> Sequence[NamedKey]:
+    """Return the keys that a file still has outside its comments, although it can't be parsed."""
+    try:
+        text = decode_text(invalid)
+    except ValueError:
+        text = invalid.decode(errors="replace")
+    with_blanks = [found["value"] for found in _KEY_FIELD.finditer(text)]
+    text = _COMMENT.sub("", text)
+    digests = {*map(bytes.fromhex, _DIGEST.findall(text)), *map(digest_of, [*with_blanks, *_LONG_WORD.findall(text)])}
+    return [key for key in keys if key.digest in digests]
 
 
 def key_name(text: str) -> str:
@@ -161,16 +156,6 @@ def edited(content: bytes, *, name: str, add: Sequence[NamedKey] = (), remove: C
     except Misconfigured:
         pass
     raise Misconfigured(f"{name}: cannot edit this layout; begin each entry with '- name:' at the start of a line")
-
-
-def _mentioned_digests(content: bytes) -> frozenset[bytes]:
-    """Return the digests that stand outside comments, and those of the words that could be keys."""
-    try:
-        text = decode_text(content)
-    except ValueError:
-        text = content.decode(errors="replace")
-    text = _COMMENT.sub("", text)
-    return frozenset((*map(bytes.fromhex, _DIGEST.findall(text)), *map(digest_of, _LONG_WORD.findall(text))))
 
 
 def _read_entry(reader: FieldReader, entry: Field) -> NamedKey | None:

@@ -128,35 +128,44 @@ class Keys:
     async def _reload(self, file: KeyFileSettings) -> None:
         """Load the file's keys if they have changed.
 
-        If the file is invalid, log the reason once, and keep the current keys, except those that it no longer has.
+        If the file is invalid, log the reason once, and keep only those of the current keys that it still has. A
+        deleted file has none. If a file exists but can't be read, its keys are unknown, and all stay.
         """
+        content = None
         try:
             content = await asyncio.to_thread(read_key_file, file.path)
-            if content == self._rejected:
-                # Only now that it has been read twice: the first read may have met a file that was half written.
-                await self._revoke_removed(content)
+            if content != self._rejected:
+                await self._load(file, content)
                 return
-            if content != self._content or self._is_reduced:
-                # Mark the content as rejected first; the mark is cleared below unless parsing raises.
-                self._rejected = content
-                self._is_rejected_searched = False
-                self._replace_named(await asyncio.to_thread(self._parse, file, content))
-                self._content = content
-                self._is_reduced = False
-                log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
-            self._rejected = None
-            self.file_error = ""
         except Misconfigured as error:
             if self.file_error != str(error):
                 self.file_error = str(error)
                 log.error("the key file cannot be used; new keys and roles don't apply", error=str(error))  # noqa: TRY400
+            if isinstance(error.__cause__, FileNotFoundError):
+                content = b""
+        if content is not None:
+            await self._revoke_removed(content)
+
+    async def _load(self, file: KeyFileSettings, content: bytes) -> None:
+        if content != self._content or self._is_reduced:
+            self._replace_named(await asyncio.to_thread(self._parse, file, content))
+            self._content = content
+            self._is_reduced = False
+            log.info("the key file was reloaded", file=str(file.path), keys=len(self._named))
+        self._rejected = None
+        self.file_error = ""
 
     async def _revoke_removed(self, invalid: bytes) -> None:
         """Revoke the keys that were removed from an invalid file, so that a typo can't keep a leaked key valid."""
+        if invalid != self._rejected:
+            # Wait for the next read: this one may have met a file that was half written.
+            self._rejected = invalid
+            self._is_rejected_searched = False
+            return
         if self._is_rejected_searched:
             return
         self._is_rejected_searched = True
-        keys = await asyncio.to_thread(remaining_keys, list(self._named), valid=self._content, invalid=invalid)
+        keys = await asyncio.to_thread(remaining_keys, list(self._named), invalid)
         if count := len(self._named) - len(keys):
             self._replace_named(keys)
             self._is_reduced = True

@@ -21,7 +21,7 @@ from ringward.auth.issuer import IssuerKeys, opened_issuer
 from ringward.auth.key_ring import KeyRing
 from ringward.auth.settings import OidcSettings
 from ringward.auth.token_rights import TokenRights
-from ringward.model.caller import Caller
+from ringward.model.caller import Caller, TenantScope
 from ringward.model.errors import ErrorCode, Unauthenticated
 from ringward.text.memory_limit import usable_memory_bytes
 
@@ -51,7 +51,12 @@ class OidcTokens:
         self, settings: OidcSettings, ring: KeyRing, now_s: Callable[[], float] = time.time, *, insight_scope: str = ""
     ) -> None:
         self._rights = TokenRights(
-            settings.roles_claim, settings.tenants_claim, settings.role_prefix, insight_scope, settings.roles
+            settings.roles_claim,
+            settings.tenants_claim,
+            settings.role_prefix,
+            insight_scope,
+            settings.roles,
+            TenantScope(settings.tenants),
         )
         self._ring = ring
         self._methods = settings.methods

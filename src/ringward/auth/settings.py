@@ -59,6 +59,7 @@ class OidcSettings:
         start_pause_s: The first pause between those tries; it doubles each time.
         roles: The roles of every token.
         roles_claim: If set, a token also has the roles that this claim lists, each after ``role_prefix``.
+        tenants: Without ``tenants_claim``, the ids and prefixes of the tenants that every token may use.
         tenants_claim: If set, a token may use only the tenants that this claim lists.
         key_file: Named keys that are accepted beside tokens.
     """
@@ -77,6 +78,7 @@ class OidcSettings:
     start_pause_s: float = 0.5
     roles: frozenset[Role] = frozenset()
     roles_claim: str = ""
+    tenants: tuple[str, ...] = ()
     tenants_claim: str = ""
     role_prefix: str = "ringward:"
     key_file: KeyFileSettings | None = None

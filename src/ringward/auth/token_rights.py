@@ -5,17 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from ringward.model.caller import (
-    ALL_TENANTS,
-    Caller,
-    Role,
-    TenantScope,
-    granted_roles,
-    is_tenant_pattern,
-)
+from ringward.model.caller import Caller, Role, TenantScope, granted_roles, is_tenant_pattern
 
 _SCOPE = "scope"
 _MAX_NAME_LENGTH = 200
+_TENANTS_HINT = "; its tenants are those of authn.oidc.tenants, or only those of them that it names"
 
 Claims = Mapping[str, object]
 
@@ -27,6 +21,7 @@ class TokenRights:
     Attributes:
         insight_scope: The scope that grants the role insight; empty for none.
         roles: The roles of every token.
+        tenants: Without ``tenants_claim``, the tenants of every token.
     """
 
     roles_claim: str
@@ -34,6 +29,7 @@ class TokenRights:
     prefix: str
     insight_scope: str
     roles: frozenset[Role]
+    tenants: TenantScope
 
     def caller(self, claims: Claims) -> Caller:
         """Return the caller of a token.
@@ -48,7 +44,7 @@ class TokenRights:
             tenants=tenants,
         )
         caller.roles_hint = _hint(claims, self.roles_claim, "roles") or "; its roles come from authn.oidc.roles"
-        caller.tenants_hint = _hint(claims, self.tenants_claim, "tenants")
+        caller.tenants_hint = _hint(claims, self.tenants_claim, "tenants") or _TENANTS_HINT
         if any(role not in caller.roles for role in self._listed_roles(claims)):
             caller.roles_hint += f", which lists some only for other tenants than those in {self.tenants_claim!r}"
         return caller
@@ -95,9 +91,10 @@ class TokenRights:
             values = [value for name in names if name for value in _values(claims, name)]
             marker = f"{self.prefix}tenant:"
             patterns = [value.removeprefix(marker) for value in values if value.startswith(marker)]
-        if not patterns and not self.tenants_claim:
-            return ALL_TENANTS
-        return TenantScope(filter(is_tenant_pattern, patterns))
+        named = TenantScope(filter(is_tenant_pattern, patterns))
+        if self.tenants_claim:
+            return named
+        return named & self.tenants if patterns else self.tenants
 
 
 def _hint(claims: Claims, name: str, what: str) -> str:

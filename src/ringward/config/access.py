@@ -80,8 +80,6 @@ def blank_problems(values: Mapping[str, Value], *, given: Collection[str], blank
         empty = f"{place}: {key}: is empty"
         if key.startswith(_AUTHENTICATION + CLIENT_CAS) and open_ports(values) and "authn.enabled" not in given:
             yield f"{empty}, so the node would be open; give it a value, or set authn.enabled to false"
-        elif key == "authn.oidc.tenants_claim" and values["authn.enabled"] is True and values["authn.method"] == "oidc":
-            yield f"{empty}, so tokens could use all tenants; give it a value, or remove it"
         elif key == "database.uri" and "database.engine" not in given:
             yield f"{empty}, so the node would use a local SQLite file; give it a value, or remove it"
 

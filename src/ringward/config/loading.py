@@ -474,6 +474,7 @@ def _oidc_settings(configuration: Configuration) -> OidcSettings:
         clock_skew_s=configuration.seconds("authn.oidc.clock_skew"),
         roles=frozenset(Role(name.lower()) for name in configuration.items("authn.oidc.roles")),
         roles_claim=configuration.text("authn.oidc.roles_claim"),
+        tenants=configuration.items("authn.oidc.tenants"),
         tenants_claim=configuration.text("authn.oidc.tenants_claim"),
         role_prefix=configuration.text("authn.oidc.role_prefix"),
         key_file=_key_file(configuration),

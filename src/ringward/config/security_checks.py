@@ -13,7 +13,7 @@ from ringward.auth.settings import ASYMMETRIC_METHODS, SHARED_SECRET_METHODS
 from ringward.cluster.redis_server import RedisServer
 from ringward.config.access import open_ports
 from ringward.config.setting import Value, items_of
-from ringward.model.caller import Role
+from ringward.model.caller import Role, is_tenant_pattern
 from ringward.model.errors import Misconfigured
 from ringward.text.placeholders import UNFILLED, has_placeholder
 from ringward.transport.addresses import is_loopback
@@ -136,6 +136,16 @@ def _token_problems(values: Mapping[str, Value]) -> Iterator[str]:
         )
     if not roles <= set(Role):
         yield f"authn.oidc.roles: expected some of {', '.join(Role)}"
+    tenants = items_of(values, "authn.oidc.tenants")
+    if not tenants and not values["authn.oidc.tenants_claim"]:
+        yield (
+            "authn.oidc.tenants_claim: must be given, to say which tenants a token may use; or name the tenants of all"
+            " tokens in authn.oidc.tenants, such as t1, or * if no customer holds a token"
+        )
+    if tenants and values["authn.oidc.tenants_claim"]:
+        yield "authn.oidc.tenants: cannot be given with authn.oidc.tenants_claim; remove one of them"
+    if not all(map(is_tenant_pattern, tenants)):
+        yield "authn.oidc.tenants: expected tenant ids, prefixes such as eu-*, or *"
     if values["authn.oidc.enforce_expiry"] is not True:
         yield "authn.oidc.enforce_expiry: cannot be false, since every token needs an expiry; remove the setting"
 
@@ -199,7 +209,7 @@ def _other_method_warnings(values: Mapping[str, Value]) -> Iterator[str]:
         yield "authn.preshared.keys: clients cannot use them, since authn.method is oidc; authn.keys_file adds keys"
     if values["authn.method"] != "preshared":
         return
-    for name in ("authn.oidc.roles", "authn.oidc.roles_claim", "authn.oidc.tenants_claim"):
+    for name in ("authn.oidc.roles", "authn.oidc.roles_claim", "authn.oidc.tenants", "authn.oidc.tenants_claim"):
         if values[name]:
             yield f"{name}: ignored, since authn.method is preshared; authn.keys_file limits keys"
     for name in ("authn.oidc.issuer", "authn.oidc.audience", "authn.oidc.client_ids"):

@@ -274,8 +274,14 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "authn.oidc.tenants_claim",
-        "Claim that lists the tenants that a token may use, such as org_id. If unset, a token that names no tenant "
-        "may use all.",
+        "Claim that lists the tenants that a token may use, such as org_id. OIDC needs either this setting or "
+        "authn.oidc.tenants.",
+    ),
+    Setting(
+        "authn.oidc.tenants",
+        "Tenants that every token may use: ids, prefixes such as eu-*, or * for all. If customers hold tokens, set "
+        "authn.oidc.tenants_claim instead.",
+        ValueKind.LIST,
     ),
     Setting(
         "authn.oidc.role_prefix",

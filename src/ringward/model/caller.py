@@ -83,6 +83,11 @@ class TenantScope:
     def __contains__(self, tenant: str) -> bool:
         return tenant in self._ids or tenant.startswith(self._prefixes)
 
+    def __and__(self, other: TenantScope) -> TenantScope:
+        # Two patterns that share a tenant are nested, and the inner one matches the outer like an id.
+        inner = [pattern for pattern in self.patterns if pattern in other]
+        return TenantScope([*inner, *(pattern for pattern in other.patterns if pattern in self)])
+
     @property
     def patterns(self) -> tuple[str, ...]:
         """The ids and prefixes that make an equal set."""
