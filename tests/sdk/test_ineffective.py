@@ -110,10 +110,10 @@ def test_a_mapping_that_the_admin_ignores_is_logged(logged, api):
 
 
 def test_a_django_declaration_without_effect_is_logged(logged, api, monkeypatch):
-    relations = {"parent": Related("folder", all_rows=False), "viewer": Related("viewers", all_rows=False)}
+    relations = {"parent": Related("folder", all_rows=False), "viewer": Related("title", type="user", all_rows=False)}
     monkeypatch.setattr(api.Document, "__ringward__", Entity(relations=relations))
     monkeypatch.setattr(api.Comment, "ringward", Entity(), raising=False)
-    assert {*logged()} == {"Document.folder.all_rows", "Comment.ringward"}
+    assert {*logged()} == {"Document.title.all_rows", "Comment.ringward"}
 
 
 def test_a_sqlalchemy_declaration_without_effect_is_logged(caplog):

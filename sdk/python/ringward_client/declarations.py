@@ -27,7 +27,8 @@ class Related:
         type: The type of the subjects, if the path does not lead to a model.
         relation: Makes each subject a subject set with this relation, such as ``member``.
         where: For each column, the value or the list of values that a row must have to count.
-        all_rows: Whether rows that a Django manager hides count. Such a manager makes it required.
+        all_rows: Whether rows that a Django manager hides count, such as a soft-deleted share or folder. Such a manager
+            makes it required.
         requires: The permission that Django's guards require on a row before a user sets the foreign key to it.
     """
 
@@ -114,8 +115,8 @@ class Source(NamedTuple):
         entity_conditions: Conditions that only require the entity to be of the declared subclass.
         requires: As in ``Related``.
         option: In Django, a text that stands for ``all_rows`` in the version of the triggers.
-        undecided: Why it is unknown whether the rows that ``conditions`` exclude count; else empty. A delivery then
-            neither writes nor deletes their relationships.
+        undecided: Why it is unknown whether the rows that ``conditions`` exclude count; else empty.
+        keeps_hidden: Whether a delivery then neither writes nor deletes the relationships of those rows.
         is_foreign_key: Whether ``value`` refers to the table of ``subject_type``, so that each subject has had a row.
     """
 
@@ -133,6 +134,7 @@ class Source(NamedTuple):
     requires: str = ""
     option: str = ""
     undecided: str = ""
+    keeps_hidden: bool = True
     is_foreign_key: bool = False
 
     def restricted(self, rows: Restriction, entities: Restriction) -> Source:

@@ -7,9 +7,9 @@ from html.parser import HTMLParser
 import pytest
 
 from ringward_client.pytest_plugin import ringward_django
-from tests.sdk.drive.fixtures import app, configured, hide, ringward_schema
+from tests.sdk.drive.fixtures import app, configured, hide, hide_folder, ringward_schema
 
-__all__ = ("app", "configured", "hide", "ringward_django", "ringward_schema")
+__all__ = ("app", "configured", "hide", "hide_folder", "ringward_django", "ringward_schema")
 
 pytestmark = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
 
@@ -54,9 +54,9 @@ class Inputs(HTMLParser):
 
 
 @pytest.mark.parametrize("is_superuser", [False, True])
-def test_adding_does_not_overwrite_a_hidden_row(app, serve, hide, is_superuser):
+def test_adding_does_not_overwrite_a_hidden_row(app, serve, hide_folder, is_superuser):
     app.User.objects.filter(pk=2).update(is_superuser=is_superuser)
-    hide(app.Folder, pk="gone")
+    hide_folder("gone")
     ben = serve(app.Folder)
     assert [ben.post("/drive/folder/add/", {"id": each, "owner": 2}).status_code for each in ("gone", "new")] == [
         403,
@@ -77,11 +77,11 @@ def test_adding_does_not_overwrite_a_row_under_a_computed_key(app, serve, name, 
     assert (app.Folder.objects.get().owner_id, app.Document.objects.get().owner_id) == (1, 1)
 
 
-def test_an_inline_does_not_overwrite_a_hidden_row(app, serve, hide):
+def test_an_inline_does_not_overwrite_a_hidden_row(app, serve, hide_folder):
     from django.contrib import admin
 
     app.User.objects.filter(pk=2).update(is_superuser=True)  # the schema has no permissions on users
-    hide(app.Folder, pk="gone")
+    hide_folder("gone")
     ben = serve(app.User, fields=["username"], inlines=[type("Folders", (admin.TabularInline,), {"model": app.Folder})])
     data = {"username": "di", "folder_set-TOTAL_FORMS": 1, "folder_set-INITIAL_FORMS": 0}
     statuses = [ben.post("/auth/user/add/", {**data, "folder_set-0-id": each}).status_code for each in ("gone", "new")]

@@ -62,7 +62,7 @@ REQUESTS = {  # the outcome for the stranger, the viewer, the editor and the own
         "get /": (200,) * 4,
     },
     "keys": {
-        "post /documents/ title=new": (201,) * 4,
+        "post /documents/ title=new": (403,) * 4,
         "post /documents/ folder=top": (400, 400, 201, 201),
         "post /folders/top/": (403, 403, 201, 201),
         "patch /documents/1/ folder=other": (404, 403, 400, 400),

@@ -5,11 +5,11 @@ import pytest
 
 from ringward_client import Entity, Related
 from ringward_client.pytest_plugin import ringward_django
-from tests.sdk.drive.fixtures import app, views_installed
+from tests.sdk.drive.fixtures import app, hide, views_installed
 from tests.sdk.drive.views.guarded_fixtures import api, call, ringward_schema
 from tests.sdk.drive.views.sending import public_create, send, view_of, warnings
 
-__all__ = ("api", "app", "ringward_django", "ringward_schema", "send", "views_installed")
+__all__ = ("api", "app", "hide", "ringward_django", "ringward_schema", "send", "views_installed")
 
 pytestmark = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
 
@@ -80,7 +80,9 @@ def test_unchanged_values_and_those_of_the_views_own_code_pass(api, send):
     assert send("put", same, api.serializer_of(api.Document, *same)) == 200
     assert send("patch", {"owner_id": "1"}, api.serializer_of(api.Document, owner_id=fields.CharField())) == 200
     hidden = api.serializer_of(api.Document, "title", owner=fields.HiddenField(default=fields.CurrentUserDefault()))
-    assert send("post", {"owner": 1}, hidden, perform_create=lambda _, serializer: serializer.save()) == 201
+    assert (
+        send("post", {"owner": 1}, hidden, perform_create=lambda _, serializer: serializer.save(folder_id="top")) == 201
+    )
     titles = api.serializer_of(api.Document, "title")
     assert send("patch", {}, titles, perform_update=lambda _, serializer: serializer.save(public=True)) == 200
     titles.validate = lambda _, values: {**values, "owner_id": 4}
@@ -97,8 +99,9 @@ def test_a_hidden_field_does_not_make_an_editor_the_owner(api, send):
     assert [send("patch", {"title": "new"}, always), send("put", {"title": "new"}, once)] == [200, 200]
     assert api.Document.objects.get(pk=1).owner_id == 1
     assert "CreateOnlyDefault" in warnings(view_of(api.Documents, serializer_class=always))["View.owner"]
-    assert not warnings(view_of(api.Documents, serializer_class=once))
-    assert not warnings(view_of(api.Documents, {"post": "create", "patch": "partial_update"}, serializer_class=always))
+    view = {"base": api.Documents, "create": public_create(api)}
+    assert not warnings(view_of(**view, serializer_class=once))
+    assert not warnings(view_of(**view, actions={"post": "create", "patch": "partial_update"}, serializer_class=always))
 
 
 def test_leaving_out_a_field_does_not_reset_it(api, send):
@@ -107,17 +110,79 @@ def test_leaving_out_a_field_does_not_reset_it(api, send):
         queryset=api.Document.owner.field.related_model.objects.all(), default=fields.CurrentUserDefault()
     )
     serializer = api.serializer_of(api.Document, owner=owner)
-    assert [send(each, {}, serializer) for each in ("put", "patch", "post")] == [403, 200, 201]
+    assert [send(each, {}, serializer, create=public_create(api)) for each in ("put", "patch", "post")] == [
+        403,
+        200,
+        201,
+    ]
 
 
-def test_a_mapped_action_may_change_fields_unless_they_have_a_permission_of_their_own(api, send):
-    serializer = api.serializer_of(api.Document, "viewers")
-    share = {"actions": {"patch": "share"}, "share": api.Documents.update}
-    assert send("patch", {"viewers": [3]}, serializer, user="owner", **share) == 200
-    share |= {"ringward_permissions": {"share": "edit"}, "ringward_fields": {"viewers": "manage"}}
-    assert send("patch", {"viewers": [2]}, serializer, **share) == 403
-    assert send("patch", {"viewers": [2]}, serializer, ringward_permissions={"update": "edit"}) == 403
-    assert send("patch", {"viewers": [2]}, serializer, ringward_exemption="checks_itself") == 403
+def test_only_the_own_serializer_of_a_mapped_action_may_change_access_fields(api):
+    from django.test import override_settings
+    from django.urls import path
+    from rest_framework.test import APIClient
+
+    whole, own, titles = (api.serializer_of(api.Document, *each) for each in (["owner"], ["owner"], ["title"]))
+    client = APIClient()
+    client.force_authenticate(api.Document.owner.field.related_model(4))
+
+    def outcome(given=None, **attributes):
+        @api.action(["post"], detail=True, **({"serializer_class": given} if given else {}))
+        def rename(view, request, **_):
+            return api.Documents.update(view, request, partial=True)
+
+        attributes = {"ringward_permissions": {"rename": "edit"}, "serializer_class": whole} | attributes
+        view = type("View", (api.Documents,), {"rename": rename, **attributes})
+        function = view.as_view({"post": "rename"}, detail=True, **rename.kwargs)
+        api.Document.objects.filter(pk=1).update(owner=1)
+        with override_settings(ROOT_URLCONF=(path("<pk>/", function),)):
+            return client.post("/1/", {"owner": 4}).status_code, "View.owner" in warnings(function)
+
+    def choosing(condition, other=titles):
+        return {"get_serializer_class": lambda view: own if condition(view) else other, "serializer_class": None}
+
+    refused = [
+        outcome(),
+        outcome(whole),
+        outcome(type("Heir", (whole,), {})),
+        outcome(**choosing(lambda _: True)),
+        outcome(**choosing(lambda view: view.request.method != "GET")),
+        outcome(**choosing(lambda view: view.action not in ("list", "retrieve", "create"))),
+        outcome(get_serializer_class=lambda _: api.serializer_of(api.Document, "owner")),
+        outcome(titles, get_serializer=lambda _, *args, **options: own(*args, **options)),
+    ]
+    assert refused == [(403, True)] * len(refused)
+    accepted = [
+        outcome(own),
+        outcome(**choosing(lambda view: view.action == "rename")),
+        outcome(get_serializer_class=lambda view: {"rename": own}[view.action]),
+        outcome(ringward_fields={"owner": "edit"}),
+    ]
+    assert accepted == [(200, False)] * len(accepted)
+    assert outcome(own, ringward_fields={"owner": "manage"}) == (403, False)
+
+
+def test_a_standard_or_only_marked_action_has_no_own_serializer(api, send):
+    serializer = api.serializer_of(api.Document, "owner")
+    view = {"get_serializer_class": lambda view: {"touch": serializer, "partial_update": serializer}[view.action]}
+    assert send("patch", {"owner": 4}, None, ringward_permissions={"update": "edit"}, **view) == 403
+    view = {"get_serializer_class": lambda view: {"touch": serializer}[view.action], "touch": api.Documents.update}
+    assert (
+        send("patch", {"owner": 4}, None, actions={"patch": "touch"}, ringward_exemption="checks_itself", **view) == 403
+    )
+
+
+@pytest.mark.parametrize("name", ["Document", "Comment"])
+def test_a_column_that_hides_its_row_is_an_access_field(api, send, hide, name):
+    model = getattr(api, name)
+    hide(model, title="gone")
+    serializer = api.serializer_of(model, "title")
+    view = {"base": getattr(api, f"{name}s")}
+    assert [send("patch", {"title": each}, serializer, **view) for each in ("secret", "gone")] == [200, 403]
+    view["ringward_fields"] = {"title": "delete"}
+    statuses = [send("patch", {"title": "gone"}, serializer, user=each, **view) for each in ("editor", "owner")]
+    assert statuses == [403, 200]
+    assert "hides rows" in warnings(view_of(view["base"], serializer_class=serializer))["View.title"]
 
 
 def test_a_superuser_may_change_any_field(app, api, send):
@@ -208,8 +273,9 @@ def test_a_declared_membership_is_created_with_the_permission_that_it_requires(a
 def test_a_new_row_takes_only_the_fields_that_the_view_lists(api, send, data):
     serializer = api.serializer_of(api.Document, "folder", "owner", "viewers", "public")
     assert send("post", {"folder": "top", "owner": None, "viewers": [], "public": False}, serializer) == 201
-    assert send("post", {"owner": None, **data}, serializer, ringward_fields=dict.fromkeys(data, "manage")) == 403
-    assert send("post", {"owner": None, **data}, serializer, ringward_create_fields=[*data]) == 201
+    sent = {"folder": "top", "owner": None, **data}
+    assert send("post", sent, serializer, ringward_fields=dict.fromkeys(data, "manage")) == 403
+    assert send("post", sent, serializer, ringward_create_fields=[*data]) == 201
 
 
 @pytest.mark.usefixtures("unrequired")
@@ -226,7 +292,12 @@ def test_creating_needs_a_requirement_a_parent_or_a_mark(api, send):
 def test_the_serializer_decides_which_model_is_created(api, send):
     comments = api.Comments.serializer_class
     assert send("post", {"document": 1}, None, get_serializer_class=lambda _: comments) == 403
-    assert send("post", {}, None, queryset=None, get_serializer_class=lambda _: api.Generic.serializer_class) == 201
+    assert (
+        send(
+            "post", {"folder": "top"}, None, queryset=None, get_serializer_class=lambda _: api.Generic.serializer_class
+        )
+        == 201
+    )
 
 
 @pytest.mark.usefixtures("unrequired")
@@ -256,14 +327,13 @@ def test_the_system_check_names_each_field_with_the_line_to_add(api):
         api.Document, "title", "folder", "viewers", boss=api.serializers.IntegerField(source="owner_id")
     )
     found = warnings(view_of(api.Documents, serializer_class=serializer, ringward_fields={}))
-    assert {*found} == {"View.folder", "View.viewers", "View.owner"}
+    assert {*found} == {"View.create", "View.folder", "View.viewers", "View.owner"}
     assert "ringward_fields = {'owner': …}" in found["View.owner"]
     assert "ringward_create_fields = ['owner']" in found["View.owner"]
     assert "ringward_create_fields" not in found["View.folder"]
     named = {"ringward_fields": dict.fromkeys(("folder", "viewers", "owner"), "manage")}
     named["ringward_create_fields"] = ["viewers", "owner"]
-    assert warnings(view_of(api.Documents, serializer_class=serializer, **named)) == {}
-    assert warnings(view_of(api.Documents, {"post": "share"}, serializer_class=serializer)) == {}
+    assert warnings(view_of(api.Documents, serializer_class=serializer, create=public_create(api), **named)) == {}
 
     def get_serializer_class(view):
         return serializer if view.action == "update" and view.request.method == "PUT" else None

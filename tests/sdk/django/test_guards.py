@@ -212,7 +212,8 @@ def test_the_browsable_api_offers_no_foreign_rows(ben, declare, requires):
             text = ben.get(f"/documents/{page}?format=api").text
             offered = [f"({each})" in text for each in ("own", "shown", "hidden", "secret")]
             assert offered == [True, not requires, present, False]
-        assert ben.post("/documents/?format=api").status_code == (201 if requires else 403)
+        assert ben.post("/documents/?format=api").status_code == 403
+        assert ben.post("/documents/?format=api", {"folder": "own"}).status_code == (201 if requires else 403)
 
 
 @pytest.mark.parametrize(

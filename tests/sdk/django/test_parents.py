@@ -5,11 +5,11 @@ import pytest
 
 from ringward_client import Entity, Related
 from ringward_client.pytest_plugin import ringward_django
-from tests.sdk.drive.fixtures import app, hide, views_installed
+from tests.sdk.drive.fixtures import app, hide, hide_folder, views_installed
 from tests.sdk.drive.views.guarded_fixtures import api, call, ringward_schema
 from tests.sdk.drive.views.sending import public_create, send, view_of, warnings
 
-__all__ = ("api", "app", "hide", "ringward_django", "ringward_schema", "send", "views_installed")
+__all__ = ("api", "app", "hide", "hide_folder", "ringward_django", "ringward_schema", "send", "views_installed")
 
 pytestmark = pytest.mark.parametrize("application_uri", ["sqlite"], indirect=True)
 
@@ -32,9 +32,10 @@ def test_a_move_needs_the_permission_of_its_key_on_both_parents(api, send, seats
     view = {"base": seats, "pk": 3, "actions": {"patch": action}, "move": seats.update}
     view["ringward_permissions"] = {"create": "member", "change": "member", "move": "admin"}
     view["ringward_fields"] = {} if action == "move" else {"team": "admin"}
-    assert send("patch", {name: 1}, serializer, **view) == 403
+    view["get_serializer_class"] = lambda view: {action: serializer}[view.action]
+    assert send("patch", {name: 1}, None, **view) == 403
     api.Membership(1, 1, 4, "admin").save()
-    assert send("patch", {name: 1}, serializer, **view) == 200
+    assert send("patch", {name: 1}, None, **view) == 200
 
 
 def test_a_permission_can_be_named_for_the_parent_key_of_any_row(api, send):
@@ -101,6 +102,82 @@ def test_the_system_check_names_the_mappings_that_a_link_table_needs(api, seats)
     assert found(create="admin", delete="admin") == {}
 
 
+def test_a_row_in_no_parent_needs_a_public_create(app, api, send):
+    def many(_view, **options):
+        return serializer(many=True, **options)
+
+    def bulk_create(_serializer, items):
+        return api.Document.objects.bulk_create(api.Document(**each) for each in items)
+
+    serializer = api.Generic.serializer_class
+    for data in ({}, {"folder": None}, {"folder": ""}):
+        assert [send("post", data, serializer, user=each) for each in ("stranger", "owner")] == [403, 403]
+        assert send("post", data, serializer, user="stranger", create=public_create(api)) == 201
+    assert send("post", {}, serializer, perform_create=lambda _, given: given.save(folder_id="top")) == 201
+    assert send("post", {"folder": "top"}, serializer, perform_create=lambda _, given: given.save(folder=None)) == 403
+    bulk = api.serializer_of(api.Document, "folder")
+    bulk.Meta.list_serializer_class = type("Bulk", (api.serializers.ListSerializer,), {"create": bulk_create})
+    for serializer in (api.Generic.serializer_class, bulk):
+        statuses = [
+            send("post", [{"folder": "top"}, each], serializer, get_serializer=many) for each in ({}, {"folder": "top"})
+        ]
+        assert statuses == [403, 201]
+    app.User.objects.filter(username="stranger").update(is_superuser=True)
+    assert send("post", {}, serializer, user="stranger") == 201
+
+
+def test_a_default_parent_needs_the_permission(api, send, monkeypatch):
+    monkeypatch.setattr(api.Document.folder.field, "get_default", lambda: "top")
+    assert [send("post", {}, api.Generic.serializer_class, user=each) for each in ("stranger", "editor")] == [403, 201]
+
+
+def test_one_of_several_parents_is_enough_unless_it_is_the_row_itself(api, send, ringward_schema, monkeypatch):
+    from ringward_client.django.declared import declarations
+
+    api.client().write_schema(f"{ringward_schema} entity comment {{ relation on @document @comment }}")
+    keys = [Related("answers", requires="on"), Related("quotes", requires="view")]
+    monkeypatch.setattr(api.Comment, "__ringward__", Entity(relations={"on": keys}), raising=False)
+    declarations.cache_clear()
+    numbers = {name: api.serializers.IntegerField(required=False) for name in ("id", "answers_id", "quotes_id")}
+    serializer = api.serializer_of(api.Comment, "document", **numbers)
+    sent = ({}, {"id": 9, "answers_id": 9}, {"quotes_id": 1})
+    assert [
+        send("post", {"document": 1, **each}, serializer, base=api.Orphans, ringward_permissions={}) for each in sent
+    ] == [403, 403, 201]
+
+
+def test_a_new_row_does_not_keep_other_rows_from_being_in_no_parent(api, send):
+    def perform_create(_view, serializer):
+        serializer.save()
+        api.Document.objects.get(pk=2).save()
+
+    serializer = api.Generic.serializer_class
+    assert send("post", {"folder": "top"}, serializer, perform_create=perform_create) == 201
+    view = {"ringward_fields": {"folder": "manage"}}
+    assert [send("patch", {"folder": None}, serializer, user=each, **view) for each in ("editor", "owner")] == [
+        403,
+        200,
+    ]
+
+
+@pytest.mark.slow
+def test_the_system_check_names_a_create_whose_rows_may_be_in_no_parent(app, api):
+    from django.test import override_settings
+
+    def found(attributes=None, **options):
+        field = api.serializers.PrimaryKeyRelatedField(queryset=app.Folder.objects.all(), **options)
+        serializer = api.serializer_of(api.Document, folder=field)
+        view = view_of(api.Documents, {"post": "create"}, serializer_class=serializer, **attributes or {})
+        return warnings(view).get("View.create", "")
+
+    assert all("@public" in found(**each) for each in ({"required": False}, {"allow_null": True}, {"source": "title"}))
+    assert not found()
+    assert not found({"create": public_create(api)}, required=False)
+    assert not found({"ringward_parent": api.FolderContents.ringward_parent}, required=False)
+    with override_settings(RINGWARD_UNGUARDED=["View.create"]):
+        assert not found(required=False)
+
+
 @pytest.mark.parametrize("is_superuser", [False, True])
 def test_the_rows_of_a_hidden_parent_are_hidden(app, api, send, hide, is_superuser):
     app.User.objects.filter(username="owner").update(is_superuser=is_superuser)
@@ -134,8 +211,8 @@ def test_a_hidden_parent_and_its_rows_are_no_choices(api, send, hide):
 
 
 @pytest.mark.parametrize("method", ["post", "patch"])
-def test_the_key_of_a_hidden_row_counts_as_taken(app, api, send, hide, method):
-    hide(app.Folder, pk="other")
+def test_the_key_of_a_hidden_row_counts_as_taken(app, api, send, hide_folder, method):
+    hide_folder("other")
     view = {"queryset": app.Folder.objects.all(), "create": public_create(api), "pk": "top", "user": "owner"}
     serializer = api.serializer_of(app.Folder, "id")
     assert [send(method, {"id": each}, serializer, **view) for each in ("other", "new")] == [

@@ -9,10 +9,10 @@ import pytest
 from ringward_client import Related
 from ringward_client.pytest_plugin import ringward_django
 from tests.sdk.drive import SCHEMA, stored
-from tests.sdk.drive.fixtures import app, configured, outage
+from tests.sdk.drive.fixtures import app, configured, hide, outage
 from tests.support.extended import if_extended
 
-__all__ = ("app", "configured", "outage", "ringward_django")
+__all__ = ("app", "configured", "hide", "outage", "ringward_django")
 
 pytestmark = pytest.mark.parametrize("application_uri", ["sqlite", *if_extended("postgres")], indirect=True)
 
@@ -173,9 +173,11 @@ def serve(site, monkeypatch):
 @pytest.mark.parametrize("key", ["id", "pk", "document_ptr_id"])
 @pytest.mark.usefixtures("required")
 def test_creating_a_child_model_does_not_overwrite_a_foreign_parent(app, ben, site, serve, key):
-    serve(app.Contract, "title", **{key: site.serializers.IntegerField()})
+    serve(app.Contract, "title", "folder", **{key: site.serializers.IntegerField()})
     app.Document.objects.get(pk=2).viewers.add(2)
-    statuses = [ben.post("/documents/", {key: pk, "title": "mine"}, JSON).status_code for pk in (2, 1, 9)]
+    statuses = [
+        ben.post("/documents/", {key: pk, "title": "mine", "folder": "own"}, JSON).status_code for pk in (2, 1, 9)
+    ]
     assert (statuses, app.Document.objects.get(pk=2).title) == ([403, 201, 201], "")
 
 
@@ -312,3 +314,26 @@ def test_an_inline_changes_memberships_only_with_the_permission_that_is_named_fo
         assert warned("W010", "site 'teams'") == ["Teams.memberships"]
         assert [promote(), promote(memberships="admin"), promote(memberships="member")] == [403, 403, 302]
     other.unregister(app.Team)
+
+
+@pytest.mark.slow
+def test_the_admin_hides_a_row_only_with_the_permission_that_is_named_for_it(app, ben, site, monkeypatch, hide):
+    def titles_after(**named):
+        monkeypatch.setattr(site.DocumentAdmin, "ringward_fields", named)
+        listed = {"form-TOTAL_FORMS": 1, "form-INITIAL_FORMS": 1, "form-0-id": 2, "form-0-title": "gone", "_save": ""}
+        titles = []
+        for page, data in (("2/change/", {"title": "gone"}), ("", listed)):
+            app.Document.objects.update(title="")
+            assert ben.post(f"/admin/drive/document/{page}", data).status_code == 302
+            titles.append(app.Document.objects.get(pk=2).title)
+        return titles
+
+    app.Document.objects.get(pk=2).viewers.add(2)
+    hide(app.Document, title="gone")
+    monkeypatch.setattr(site.DocumentAdmin, "ringward_permissions", {"change": "view"})
+    assert "DocumentAdmin.title" in warned("W010", "ringward_fields = {'title': …}")
+    assert [titles_after(), titles_after(title="delete"), titles_after(title="view")] == [
+        [""] * 2,
+        [""] * 2,
+        ["gone"] * 2,
+    ]

@@ -2,6 +2,7 @@
 # ruff: noqa: PLC0415 - Django must be configured first, and slow imports would delay every test run
 # ruff: noqa: ARG001 - fixtures that only set something up
 
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -85,3 +86,20 @@ def hide(monkeypatch):
         monkeypatch.setattr(model._meta, "default_manager", manager)
 
     return hide
+
+
+@pytest.fixture
+def hide_folder(app, hide, monkeypatch):
+    """Hide a folder, which still counts as the parent of its documents."""
+    from ringward_client.django.declared import declarations
+
+    def hide_folder(name):
+        (relation, parent), *others = app.Document.__ringward__.relations
+        monkeypatch.setattr(
+            app.Document.__ringward__, "relations", [(relation, replace(parent, all_rows=True)), *others]
+        )
+        hide(app.Folder, pk=name)
+        declarations.cache_clear()
+
+    yield hide_folder
+    declarations.cache_clear()

@@ -82,7 +82,19 @@ class Note(models.Model):
     person = models.ForeignKey(Person, models.CASCADE)
 
 
+class Shelf(models.Model):
+    parent = models.ForeignKey("self", models.CASCADE, null=True)
+    deleted = models.BooleanField(default=False)
+    ends = models.DateTimeField(null=True)
+    has_end = models.GeneratedField(
+        expression=Q(ends__isnull=False), output_field=models.BooleanField(), db_persist=True
+    )
+    objects = Alive()
+
+
 class Book(models.Model):
+    shelf = models.ForeignKey(Shelf, models.SET_NULL, null=True)
+    buyer = models.ForeignKey("auth.User", models.SET_NULL, null=True, related_name="+")
     author = models.ForeignKey(Living, models.CASCADE, related_name="written")
     readers = models.ManyToManyField(Living, related_name="read")
     clerks = models.ManyToManyField(Clerk, related_name="kept")
@@ -111,6 +123,13 @@ class Share(models.Model):
     tenant = models.IntegerField(null=True)
     ends = models.DateTimeField(null=True)
     tags = models.JSONField(default=list)
+    objects = Alive()
+
+
+class Placement(models.Model):
+    book = models.OneToOneField(Book, models.CASCADE)
+    shelf = models.ForeignKey(Shelf, models.CASCADE)
+    deleted = models.BooleanField(default=False)
     objects = Alive()
 
 

@@ -34,7 +34,7 @@ rule within(stored string) { %s }
 SCHEMA = """
 entity staff {}
 entity group { relation member @staff }
-entity box { relation owner @staff  relation guest @staff  attribute deleted boolean }
+entity box { relation owner @staff  relation guest @staff }
 entity note { relation box @box  relation reader @staff @group#member }
 """
 MODELS = """
@@ -55,13 +55,16 @@ class DeclaredGroup(Group):
 
 class Box(models.Model):
     owner, deleted, objects = models.ForeignKey(User, models.CASCADE), models.BooleanField(default=False), Alive()
-    __ringward__ = Entity(relations=["owner"], attributes=[])
+    __ringward__ = Entity(relations=["owner"])
 
 class Note(models.Model):
     box = models.ForeignKey(Box, models.CASCADE)
     readers, groups = models.ManyToManyField(User, through="Share"), models.ManyToManyField(Group)
     __ringward__ = Entity(
-        relations={"box": "box", "reader": [Related("readers", all_rows=False), Related("groups", relation="member")]}
+        relations={
+            "box": Related("box", all_rows=True),
+            "reader": [Related("readers", all_rows=False), Related("groups", relation="member")],
+        }
     )
 
 class Share(models.Model):
@@ -167,19 +170,19 @@ def test_flush_revokes_the_grants_of_the_flushed_rows(project, ringward_client, 
 @pytest.mark.extended
 @on_sqlite
 def test_soft_deletion_that_revokes_nothing_is_reported(project):
-    (project.folder / "notes/models.py").write_text(MODELS.replace("all_rows=False", ""))
+    (project.folder / "notes/models.py").write_text(MODELS.replace("all_rows=False", "").replace("all_rows=True", ""))
     assert "E004" in project.manage("migrate")
     project.manage("ringward", "deliver", "--once")
     assert "all_rows=False" in project.manage("ringward", "verify", code=2)
     output = project.manage("check", code=1)
-    assert [each in output for each in ("W006) Note.box ", "E004) note.reader (from 'readers')", "groups")] == [
+    assert [
+        each in output for each in ("E004) note.box (from 'box')", "E004) note.reader (from 'readers')", "groups")
+    ] == [
         True,
         True,
         False,
     ]
-    models = MODELS.replace("all_rows=False", "where={'deleted': False}").replace(
-        "attributes=[]", "attributes=['deleted']"
-    )
+    models = MODELS.replace("all_rows=False", "where={'deleted': False}")
     (project.folder / "notes/models.py").write_text(models)
     project.settings["INSTALLED_APPS"].append("django.contrib.admin")  # whose GroupAdmin needs no mixin
     project.settings["SILENCED_SYSTEM_CHECKS"] = [f"admin.E{each}" for each in range(403, 411)]

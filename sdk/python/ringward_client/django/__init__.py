@@ -11,7 +11,8 @@ key. A function or class is *stock* if the REST framework defines it, and not th
     the outbox        outbox.py, database.py, tracking.py (commits, migrations, flush)
     REST framework    rest_framework.py (exports), guard.py, endpoints.py (what to check), views.py, parents.py,
                       serializers.py, form_choices.py, results.py, responses.py
-    access fields     field_rules.py (which fields request data may set), request_data.py (checks a serializer's input)
+    access fields     field_rules.py (which fields request data may set), hiding_columns.py,
+                      request_data.py (checks a serializer's input)
     the admin         admin.py, admin_choices.py
     foreign keys      foreign_keys.py (enforces ``requires``), bulk_writes.py
     system checks     system_checks.py, admin_checks.py, view_checks.py, ineffective.py, routed_views.py, unguarded.py

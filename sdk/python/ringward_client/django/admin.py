@@ -21,7 +21,7 @@ from django.utils.decorators import decorator_from_middleware
 from .admin_choices import Choices, link_name, restricted_filter, restricted_form
 from .backend import Middleware, _is_superuser, allows, permitted
 from .bulk_writes import BulkRules, CustomViewRules
-from .field_rules import is_access_field, model_field
+from .field_rules import is_access_field, is_declared_field
 from .foreign_keys import pin_key
 from .results import narrows
 from .unguarded import is_intended, message_of, refuse
@@ -261,11 +261,10 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
 def _changes_access(formset: Any) -> bool:
     """Return whether an inline adds or deletes a row of a link table, or changes one of its access fields."""
+    if not any(map(is_declared_field, formset.model._meta.fields)):
+        return False
     for form in formset.forms:
         is_whole = form in formset.deleted_forms or (form.instance._state.adding and form.has_changed())
-        fields = (
-            formset.model._meta.fields if is_whole else [model_field(formset.model, name) for name in form.changed_data]
-        )
-        if any(map(is_access_field, fields)):
+        if is_whole or any(is_access_field(formset.model, name) for name in form.changed_data):
             return True
     return False

@@ -14,7 +14,7 @@ from typing import Any
 from django.forms import fields_for_model
 
 from .declared import has_own_permissions, link_columns
-from .field_rules import is_access_field, model_field
+from .field_rules import is_access_field, is_declared_field, model_field, why_guarded
 from .unguarded import Finding
 
 
@@ -59,14 +59,15 @@ def locked_admin_fields() -> Iterator[str]:
             shown = {*(utils.flatten(given) or fields_for_model(model, exclude=admin.exclude))} - {
                 *admin.readonly_fields
             }
-            names = {each for each in (*shown, *admin.list_editable) if is_access_field(model_field(model, each))}
+            names = [each for each in (*shown, *admin.list_editable) if is_access_field(model, each)]
+            reasons = {each: why_guarded(model_field(model, each)) for each in names}
             for table in (getattr(each, "model", None) for each in admin.inlines):
-                if table and not admin._guarded_admin(table) and any(map(is_access_field, table._meta.fields)):
-                    names.add(link_name(model, table))
-            for name in names - {*admin.ringward_fields}:
+                if table and not admin._guarded_admin(table) and any(map(is_declared_field, table._meta.fields)):
+                    reasons[link_name(model, table)] = "it decides who has access"
+            for name in reasons.keys() - {*admin.ringward_fields}:
                 yield (
                     f"{type(admin).__name__}.{name} on the site {site.name!r} can be changed only by superusers,"
-                    " because it decides who has access. Name the permission on the row that a change needs with"
+                    f" because {reasons[name]}. Name the permission on the row that a change needs with"
                     f" ringward_fields = {{{name!r}: …}}"
                 )
 

@@ -14,7 +14,7 @@ from django.db.models import Q, QuerySet
 from django.forms import ModelChoiceField
 
 from .backend import _is_superuser
-from .field_rules import is_access_field, model_field, name_of
+from .field_rules import is_access_field, name_of
 from .foreign_keys import KeyRules, pin_as_new
 
 
@@ -43,7 +43,7 @@ class Choices:
         if _is_superuser(self._rules.user):
             return
         for name, field in form.fields.items():
-            changes_access = not (row._state.adding or field.disabled) and is_access_field(model_field(type(row), name))
+            changes_access = not (row._state.adding or field.disabled) and is_access_field(type(row), name)
             if changes_access and not self._may_change(row, name):
                 _disable(field)
             if not isinstance(field, ModelChoiceField) or field.queryset is None:

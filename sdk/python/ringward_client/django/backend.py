@@ -17,12 +17,12 @@ from django.utils.deprecation import MiddlewareMixin
 
 from ..clients import Client, permitted_rows
 from ..conditions import ID, columns_of, translated
-from ..declarations import ensure_decided
+from ..declarations import Declaration, ensure_decided
 from ..errors import CallFailed, Unavailable, is_outside_schema
 from ..operations import Options
-from .declared import declarations
+from .declared import caseless_key, declarations
 from .entity_types import type_of
-from .expressions import DjangoExpressions
+from .expressions import ConditionalKey, DjangoExpressions
 from .testing import RefusingClient, client_setting
 
 log = logging.getLogger("ringward_client")
@@ -111,7 +111,7 @@ def permitted_condition(
         return models.Q(pk__in=())
     ensure_decided(declarations().values())
     declared = declarations().get(type_of(model))
-    columns = columns_of(declared) if declared and issubclass(model, declared.table) else None
+    columns = _columns(declared) if declared and issubclass(model, declared.table) else None
     found = permitted_rows(client(), subject, name, type_of(model), columns=columns, limit=limit, **options)
     return translated(found, {**(columns or {}), ID: model._meta.pk}, DjangoExpressions())
 
@@ -119,6 +119,17 @@ def permitted_condition(
 def entity_of(model: Any, key: object, default_type: str = "") -> str:
     """Return ``type:id``, with the key as the database has it: an instance keeps what it was given, such as "07"."""
     return f"{type_of(model, default_type)}:{model._meta.pk.to_python(key)}"
+
+
+def _columns(declaration: Declaration) -> dict[str, Any]:
+    """Return ``columns_of``, and also the keys to parents that can be hidden, so that their rows need not be listed."""
+    sources = [
+        each._replace(value=ConditionalKey(each.value, each.conditions), conditions=())
+        if each.conditions and not caseless_key(each.value)
+        else each
+        for each in declaration.sources
+    ]
+    return columns_of(declaration._replace(sources=sources))
 
 
 def _check(user: Any, name: str, model: Any, key: object) -> bool | None:

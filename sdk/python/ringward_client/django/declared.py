@@ -14,7 +14,7 @@ from django.apps import apps
 from django.conf import settings
 from django.core.exceptions import FieldDoesNotExist
 from django.core.signals import setting_changed
-from django.db import models
+from django.db import models, router
 from django.utils.functional import LazyObject, Promise
 
 from ..declarations import (
@@ -29,9 +29,9 @@ from ..declarations import (
 )
 from ..keys import EXACT_COLLATIONS, id_text
 from ..outbox.watches import digest
-from .entity_types import key_owner, type_of
+from .entity_types import is_user_key, key_owner, type_of
 from .expressions import target_of
-from .managers import restriction_of
+from .managers import inapplicable, restriction_of
 
 log = logging.getLogger("ringward_client")
 
@@ -207,6 +207,11 @@ def _with_managers(kind: str, related: Related, *, field: Any, source: Source) -
         rows = _shown_rows(field, source)
     except InvalidDeclaration as error:  # any row may be hidden
         return Restriction([models.Q(pk__in=())]), with_option._replace(undecided=f"{label}: {error}")
+    try:
+        rows &= _shown_subjects(related, field, source)
+    except InvalidDeclaration as error:
+        # Every subject counts meanwhile, as with the remedy: a new parent may bring bans, which must not wait.
+        return rows, with_option._replace(undecided=f"{label}: {error}", keeps_hidden=related.all_rows is None)
     if related.all_rows is not None:
         return rows, with_option
     if not rows.conditions:
@@ -225,8 +230,23 @@ def _shown_rows(field: Any, source: Source) -> Restriction:
         return restriction_of(field.related_model._default_manager, key=source.value) & links
     if field.concrete:
         return Restriction()
-    manager = field.related_model._base_manager if field.one_to_one else field.related_model._default_manager
-    return restriction_of(manager, replaced=replaced)
+    rows = restriction_of(field.related_model._default_manager, replaced=replaced)
+    return rows & restriction_of(field.related_model._base_manager, replaced=replaced) if field.one_to_one else rows
+
+
+def _shown_subjects(related: Related, field: Any, source: Source) -> Restriction:
+    """Return the restriction of the manager of the model that a path's last foreign key refers to, such as a folder."""
+    key = source.value
+    if field.many_to_many or not key.is_relation or key.remote_field.parent_link:
+        return Restriction()
+    # A user whom the manager hides cannot sign in, so a key to a user needs no choice.
+    if is_user_key(key) and not source.subject_relation and not (field.concrete and related.all_rows is False):
+        return Restriction()
+    manager = key.related_model._default_manager
+    rows = restriction_of(manager, key=key, has_arguments=True)
+    if rows.conditions and router.db_for_write(key.related_model) != router.db_for_write(source.table):
+        raise inapplicable(manager, "hides rows in another database")
+    return rows
 
 
 def _own_rows(model: Any, field: Any, key: Any) -> Restriction:

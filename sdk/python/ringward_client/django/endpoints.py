@@ -23,7 +23,9 @@ from .views import (
     takes_no_arguments,
 )
 
-_METHODS = {"list": "get", "retrieve": "get"} | {action: method for method, action in GENERIC_ACTIONS.items()}
+STANDARD_METHODS = {"list": "get", "retrieve": "get"} | {action: method for method, action in GENERIC_ACTIONS.items()}
+"""The HTTP method of each standard action."""
+
 # The default permission of an HTTP method. Any other method needs ``change``.
 _VERBS = {"get": "view", "head": "view", "options": "view", "delete": "delete"}
 
@@ -68,14 +70,14 @@ class Endpoint:
         if self.action == "partial_update":
             names += ("update", "aupdate")
         self.mapped: str = next(filter(None, map(self._mapping.get, names)), "")
-        verb = _VERBS.get(_METHODS.get(self.action, self.method), "change")
+        verb = _VERBS.get(STANDARD_METHODS.get(self.action, self.method), "change")
         self.permission = self.mapped or self.named(verb)
         self.target = self._target()
 
     @property
     def is_mapped_action(self) -> bool:
         """Whether this is no standard action, and has a permission under its own name."""
-        return bool(self.mapped) and self.action not in _METHODS
+        return bool(self.mapped) and self.action not in STANDARD_METHODS
 
     @property
     def to_create(self) -> str:
@@ -96,7 +98,7 @@ class Endpoint:
             remedy = (
                 "A new row cannot be checked. Set ringward_parent, replace its mapping by requires=, or mark create()"
             )
-        elif self.action not in _METHODS and self._target_if_mapped() is not Target.UNKNOWN:
+        elif self.action not in STANDARD_METHODS and self._target_if_mapped() is not Target.UNKNOWN:
             remedy = f"Name its permission, as in ringward_permissions = {{{self.action!r}: …}}, or mark it"
         elif self.view.kwargs and has_queryset(self.view) and getattr(self.view, "detail", None) is None:
             remedy = "If an argument of its URL names its row, set lookup_url_kwarg and map it. Otherwise mark it"

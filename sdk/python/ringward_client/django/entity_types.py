@@ -42,6 +42,11 @@ def key_owner(model: Any) -> Any:
     return key_owner(meta.pk.related_model) if is_child else meta.model
 
 
+def is_user_key(key: Any) -> bool:
+    """Return whether a foreign key refers to the user model."""
+    return bool(key_owner(key.related_model)._meta.label_lower == settings.AUTH_USER_MODEL.lower())
+
+
 def check_types(**_: object) -> list[Any]:
     """Return a system check error for each type that several models have."""
     return [

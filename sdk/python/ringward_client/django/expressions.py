@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from django.core.exceptions import ValidationError
 from django.db.models import BigIntegerField, BooleanField, CharField, Func, IntegerField, Q, TextField, Value
@@ -14,8 +14,15 @@ from django.db.models.lookups import In
 from ..keys import keys_of
 
 
+class ConditionalKey(NamedTuple):
+    """A foreign key that counts only under some conditions, such as that no manager hides its parent."""
+
+    field: Any
+    conditions: Sequence[Any]
+
+
 class DjangoExpressions:
-    """Implements ``Expressions``; a column is a field."""
+    """Implements ``Expressions``; a column is a field or a ``ConditionalKey``."""
 
     def any_of(self, operands: Sequence[Any]) -> Any:
         """See Expressions."""
@@ -31,6 +38,8 @@ class DjangoExpressions:
 
     def one_of(self, column: Any, ids: Sequence[str]) -> Any:
         """See Expressions."""
+        if isinstance(column, ConditionalKey):
+            return Q(self.one_of(column.field, ids), *column.conditions)
         field = target_of(column)
         return Q(_InSetLookup(column.attname, field, keys_of(ids, partial(key_of, field))))
 

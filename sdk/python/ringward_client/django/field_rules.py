@@ -1,7 +1,8 @@
 """Decides which access fields request data may set, from the declarations and a view's attributes.
 
 An *access field* is a field of a model whose value decides a declared relation or attribute: an owner, a many-to-many
-field, a column that ``where`` tests, or the reverse side of one of these.
+field, a column that ``where`` tests, or the reverse side of one of these. A column by which a default manager hides
+rows is one too, since setting it deletes a row for everyone.
 
 The system checks and the admin use this module too, so it does not import the REST framework.
 """
@@ -10,17 +11,39 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
-from django.conf import settings
 from django.db.models import ForeignKey, ForeignObjectRel
 
 from ..declarations import Source
 from .declared import declarations
 from .endpoints import Endpoint
-from .entity_types import key_owner
+from .entity_types import is_user_key
 from .foreign_keys import requirements
+from .hiding_columns import hiding_columns
 from .unguarded import is_intended, message_of
+
+
+class AccessWrite(NamedTuple):
+    """An access field that a serializer's field sets.
+
+    Attributes:
+        model: The model through which it is set.
+        field: The model's field.
+        name: The field of the outermost serializer's model through which it is reached.
+        is_nested: Whether it belongs to a nested serializer, whose rows only the application can identify.
+        is_hidden: Whether a ``HiddenField`` sets it. In a PUT, that would hand the row to whoever saves it.
+        is_move: Whether it is the key to the view's parent, and the value names the new parent.
+        is_own: Whether the serializer is a mapped action's own, for whose fields the action's permission is enough.
+    """
+
+    model: Any
+    field: Any
+    name: str
+    is_nested: bool
+    is_hidden: bool
+    is_move: bool
+    is_own: bool
 
 
 class FieldRules:
@@ -37,21 +60,23 @@ class FieldRules:
         parent = getattr(endpoint.view, "ringward_parent", None)
         self._parent_keys = {parent.key} if parent and endpoint.mark != "public" else set()
 
-    def refusal(self, field: Any, name: str, *, is_new: bool, is_hidden: bool = False) -> str:
+    def refusal(self, write: AccessWrite, *, is_new: bool) -> str:
         """Return why request data may not set an access field, and what to add; empty if it may.
 
         Args:
-            name: The field of the view's own row through which the data reaches the access field.
             is_new: Whether the request creates its row.
-            is_hidden: Whether the value comes from a ``HiddenField``, which only a PUT sets on a stored row.
         """
-        is_own_code = is_hidden and (is_new or self._endpoint.action == "partial_update")
-        if self._endpoint.is_mapped_action or is_own_code or not is_access_field(field):
+        field = write.field
+        name = write.name
+        # Only a PUT sets a hidden field on a stored row.
+        is_own_code = write.is_hidden and (is_new or self._endpoint.action == "partial_update")
+        if write.is_own or is_own_code or not is_access_field(write.model, name_of(field)):
             return ""
         place = f"{type(self._endpoint.view).__name__}.{name}"
-        if is_hidden and not self.permissions.get(name):
+        why = why_guarded(field)
+        if write.is_hidden and not self.permissions.get(name):
             return (
-                f"{place} gets 403 if a PUT changes it, because it decides who has access. Set it only for new rows"
+                f"{place} gets 403 if a PUT changes it, because {why}. Set it only for new rows"
                 " with HiddenField(default=CreateOnlyDefault(…))"
             )
         is_container = _is_container_key(field)
@@ -66,15 +91,18 @@ class FieldRules:
                 " read-only, or name that permission with ringward_permissions = {'create': …}"
             )
         if _is_far_side(field):
-            return f"{place} gets 403, because it changes who has access to other rows. Make it read-only"
+            return (
+                f"{place} gets 403, because it changes who has access to other rows. Make it read-only, or set it in a"
+                " mapped action that has its own serializer"
+            )
         if is_new and not (is_container or is_checked or field in self._link_columns or name in self._on_create):
             return (
-                f"{place} gets 403 for a new row, because it decides who has access. Make it read-only, or let the"
+                f"{place} gets 403 for a new row, because {why}. Make it read-only, or let the"
                 f" creator choose with ringward_create_fields = [{name!r}]"
             )
         if not (is_new or self.permissions.get(name)):
             return (
-                f"{place} gets 403 if it changes, because it decides who has access. Make it read-only, or name the"
+                f"{place} gets 403 if it changes, because {why}. Make it read-only, or name the"
                 f" permission on the row that a change needs with ringward_fields = {{{name!r}: …}}"
             )
         return ""
@@ -106,9 +134,22 @@ def name_of(field: Any) -> str:
     return str(field.get_accessor_name() if isinstance(field, ForeignObjectRel) else field.name)
 
 
-def is_access_field(field: Any) -> bool:
+def is_access_field(model: Any, name: str) -> bool:
+    """Return whether setting an attribute of a model's rows can change declared data, or hide a row."""
+    field = model_field(model, name)
+    if field is None:
+        return False
+    return is_declared_field(field) or not (field.many_to_many or hiding_columns(model).isdisjoint(_written(field)))
+
+
+def why_guarded(field: Any) -> str:
+    """Return why an access field is one, for a message."""
+    return "it decides who has access" if is_declared_field(field) else "a default manager hides rows by it"
+
+
+def is_declared_field(field: Any) -> bool:
     """Return whether setting a field or reverse relation can change a declared relation or attribute."""
-    return field is not None and not _link_keys().union(*map(_columns, _sources())).isdisjoint(_written(field))
+    return not _link_keys().union(*map(_columns, _sources())).isdisjoint(_written(field))
 
 
 def link_keys_of(model: Any) -> set[Any]:
@@ -127,11 +168,6 @@ def key_remedy(key: Any) -> str:
     if any(source.value == key for source in _own_sources()):
         return f"declare Related({key.name!r}, requires=…)"
     return f"set ringward_parent = Parent({key.model.__name__}.{key.name})"
-
-
-def is_user_key(key: Any) -> bool:
-    """Return whether a foreign key refers to the user model."""
-    return bool(key_owner(key.related_model)._meta.label_lower == settings.AUTH_USER_MODEL.lower())
 
 
 def _sources() -> Iterator[Source]:

@@ -49,7 +49,8 @@ class RingwardGuard(BasePermission):  # type: ignore[misc]  # the framework has 
        maps these names, or the names of actions, to other permissions. A row that the user may not view gets 404.
     2. A list has only the rows that the user may view.
     3. ``create`` needs ``Related.requires``, a parent or a mark. ``requires`` holds whenever a row is saved.
-       Under a parent, ``create`` and ``destroy`` of a link table's row have no default permission.
+       A row in no parent needs the mark. Under a parent, ``create`` and ``destroy`` of a link table's row have no
+       default permission.
     4. Any other handler gets 403, unless it is marked ``@checks_itself`` or ``@public``.
     5. Request data changes a field that decides access only with the permission that ``ringward_fields`` names.
     6. What a handler's own code does is up to the application.
@@ -102,8 +103,7 @@ class GuardedView:
         self._allowed: set[tuple[str, Any, Any]] = set()  # the permission, model and key of each allowed check
         self._condition = cache(self._new_condition)
         current = self._endpoint
-        key = self._parent.key if self._parent and current.mark != "public" else None
-        self._rules = ParentRules(self.user, key, current.to_create or current.named("change"))
+        self._rules = ParentRules(self.user, current)
         self._choices = FormChoices(view, self.user, to_view=current.named("view"))
         to_change = current.named("update", "change")
         self._serializers = SerializerRules(

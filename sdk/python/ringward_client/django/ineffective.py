@@ -67,9 +67,9 @@ def _models() -> Iterator[Finding]:
             for name in (name for name, value in vars(owner).items() if type(value) is Entity):
                 yield f"{owner.__name__}.{name}", "an Entity declares a model only under the name __ringward__"
         for _, related in getattr(vars(model).get("__ringward__"), "relations", ()):
-            is_column = any(related.path in (each.name, each.attname) for each in model._meta.concrete_fields)
+            is_column = any(related.path == each.name and not each.is_relation for each in model._meta.concrete_fields)
             if related.all_rows is False and is_column:
-                reason = "no manager applies to a column or a foreign key, so hidden rows still count; remove it"
+                reason = "no manager applies to a column that is no foreign key, so hidden rows still count; remove it"
                 yield f"{model.__name__}.{related.path}.all_rows", reason
 
 

@@ -8,11 +8,12 @@ constant. A manager that filters nothing outside of requests is ignored, whateve
 from __future__ import annotations
 
 import dis
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from contextvars import Context
 from enum import Enum, EnumType
+from functools import partial
 from inspect import getattr_static, isclass, iscode, isfunction
 from typing import Any, NoReturn
 
@@ -40,12 +41,15 @@ _NAME_OPERATIONS = {
 }
 
 
-def restriction_of(manager: Any, *, key: Any = None, replaced: Collection[Any] = ()) -> Restriction:
+def restriction_of(
+    manager: Any, *, key: Any = None, replaced: Collection[Any] = (), has_arguments: bool = False
+) -> Restriction:
     """Return the restriction of a table to the rows that a manager shows.
 
     Args:
         key: The table's foreign key to the manager's model; None for the table of that model itself.
         replaced: Fields on which the manager's conditions don't apply.
+        has_arguments: As in ``outside_requests``.
 
     Raises:
         InvalidDeclaration: The manager's filter cannot be applied.
@@ -53,9 +57,7 @@ def restriction_of(manager: Any, *, key: Any = None, replaced: Collection[Any] =
     if type(manager) is models.Manager:
         return Restriction()
     try:
-        # A new thread and context have none of the state of a request, such as its current tenant.
-        with ThreadPoolExecutor(1) as thread:
-            instance, rows = thread.submit(Context().run, _evaluated, manager).result()
+        instance, rows = outside_requests(manager, has_arguments=has_arguments)
         query = rows.query
         if query.is_sliced or query.combinator or query.distinct_fields or query.is_empty():
             raise InvalidDeclaration("hides rows by other means than a filter")
@@ -72,26 +74,50 @@ def restriction_of(manager: Any, *, key: Any = None, replaced: Collection[Any] =
         shown = models.QuerySet(manager.model, query).filter(pk=models.OuterRef(key.attname if key else "pk"))
         return Restriction([models.Exists(shown)], [*_reads(query.where, query, key)])
     except InvalidDeclaration as error:
-        raise InvalidDeclaration(
-            f"the manager {type(manager).__name__} of {manager.model._meta.label} {error};"
-            " ignore it with Related(…, all_rows=True), and add where=… if only some rows count"
-        ) from error
+        raise inapplicable(manager, str(error)) from error
 
 
-def _evaluated(manager: Any) -> tuple[Any, Any]:
-    """Return a new manager, made without arguments as that of a collection is, and its queryset."""
+def inapplicable(manager: Any, reason: str) -> InvalidDeclaration:
+    """Return the error for a manager whose filter cannot be applied."""
+    return InvalidDeclaration(
+        f"the manager {type(manager).__name__} of {manager.model._meta.label} {reason};"
+        " ignore it with Related(…, all_rows=True), and add where=… if only some rows count"
+    )
+
+
+def outside_requests(manager: Any, *, has_arguments: bool) -> tuple[Any, Any]:
+    """Return a new manager of the same class, and its queryset outside of any request.
+
+    Args:
+        has_arguments: Whether it gets the arguments that the model gives it. The manager of a collection gets none.
+
+    Raises:
+        InvalidDeclaration: The manager raises, or queries the database.
+    """
+    args, kwargs = manager._constructor_args if has_arguments else ((), {})
+    # A new thread and context have none of the state of a request, such as its current tenant.
+    with ThreadPoolExecutor(1) as thread:
+        return thread.submit(Context().run, _evaluated, partial(type(manager), *args, **kwargs), manager.model).result()
+
+
+def queryset_of(manager: Any) -> Any:
+    """Return a manager's queryset with its whole filter, which a subclass of ``Query`` may add only when it is run."""
+    rows = manager.get_queryset()._chain()
+    rows.query.get_compiler(DEFAULT_DB_ALIAS)
+    return rows
+
+
+def _evaluated(new_manager: Callable[[], Any], model: Any) -> tuple[Any, Any]:
     with ExitStack() as stack:
         for connection in connections.all():
             connection.ensure_connection = _refuse_query
             stack.callback(delattr, connection, "ensure_connection")
         try:
-            instance = type(manager)()
-            instance.model = manager.model
-            rows = instance.get_queryset()._chain()
-            rows.query.get_compiler(DEFAULT_DB_ALIAS)  # a subclass of Query may add its filter only now
+            instance = new_manager()
+            instance.model = model
+            return instance, queryset_of(instance)
         except Exception as error:
             raise InvalidDeclaration(f"raises {error!r} outside of a request") from error
-        return instance, rows
 
 
 def _is_nonempty_subset(items: set[Any], others: set[Any]) -> bool:
@@ -128,6 +154,9 @@ def _reads(node: Any, query: Any, key: Any) -> Iterator[tuple[Any, Any]]:
 
 def _is_constant(manager: Any, rows: Any) -> bool:
     """Return whether the application's methods behind a queryset use only literals, class constants and the ORM."""
+    args, kwargs = manager._constructor_args
+    if not all(isinstance(each, str | int | Enum | None) for each in (*args, *kwargs.values())):
+        return False
     bases = [each for each in (*type(manager).__mro__[:-1], *type(rows).__mro__[:-1]) if not _is_of_orm(each)]
     names = [*_ENTRY_POINTS]
     owners = [manager.model, *bases]

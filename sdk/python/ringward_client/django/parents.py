@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import cached_property
-from typing import Any
+from typing import Any, NoReturn
 
 from django.core.exceptions import ImproperlyConfigured, PermissionDenied, ValidationError
 from django.db.models import ForeignKey, Manager, Q, QuerySet
@@ -15,8 +15,10 @@ from ..errors import CallFailed, is_outside_schema
 from .backend import _is_superuser
 from .declared import has_own_permissions, link_columns
 from .endpoints import Endpoint, Target
-from .field_rules import is_user_key, key_remedy, link_keys_of, needs_create_mapping
-from .foreign_keys import KeyRules, id_in, requirements
+from .entity_types import is_user_key, key_owner
+from .field_rules import key_remedy, link_keys_of, needs_create_mapping
+from .foreign_keys import KeyRules, id_in, requirements, stored_value
+from .unguarded import refuse
 from .views import model_of_view, written_model
 
 log = logging.getLogger("ringward_client")
@@ -91,6 +93,33 @@ def action_refusal(endpoint: Endpoint) -> str:
     return _link_refusal(endpoint, model, "delete") if link_keys_of(model) and not is_named else ""
 
 
+def creation_keys(endpoint: Endpoint) -> list[Any]:
+    """Return the keys with ``requires`` on which a ``create`` relies, and of which a new row must have at least one.
+
+    There are none for a marked handler, or if the view's parent decides.
+    """
+    if endpoint.target is not Target.NEW_ROW:
+        return []
+    model = written_model(endpoint.view)
+    if model is None or _is_under_parent(endpoint.view, model):
+        return []
+    return [key for key in requirements() if issubclass(model, key.model)]
+
+
+def parentless_problem(keys: Collection[Any]) -> str:
+    """Return what a ``create`` does with a row that has none of its ``creation_keys``, and what to change."""
+    names = " or ".join(key.name for key in keys)
+    return (
+        f"responds with 403 for a row without {names}, because no permission is named for such a row. Require {names}"
+        " in the serializer. If every signed-in user may create such rows, give the view @public on its method create()"
+    )
+
+
+def _is_under_parent(view: Any, model: Any) -> bool:
+    parent = getattr(view, "ringward_parent", None)
+    return bool(parent and (parent.lookups or model is None or issubclass(model, parent.key.model)))
+
+
 def _link_refusal(endpoint: Endpoint, model: Any, name: str) -> str:
     return (
         f"{type(endpoint.view).__name__}.{endpoint.action} responds with 403, because a {model.__name__} decides who"
@@ -102,11 +131,10 @@ def _link_refusal(endpoint: Endpoint, model: Any, name: str) -> str:
 def _create_refusal(endpoint: Endpoint) -> str:
     view = endpoint.view
     model = written_model(view)
-    parent = getattr(view, "ringward_parent", None)
-    if parent and (parent.lookups or model is None or issubclass(model, parent.key.model)):
-        model = model or parent.key.model
+    if _is_under_parent(view, model):
+        model = model or view.ringward_parent.key.model
         return _link_refusal(endpoint, model, "create") if needs_create_mapping(model) and not endpoint.mapped else ""
-    if model and any(issubclass(model, key.model) for key in requirements()):
+    if creation_keys(endpoint):
         return ""
     keys = [each for each in (model._meta.fields if model else ()) if isinstance(each, ForeignKey)]
     remedies = [
@@ -123,19 +151,23 @@ def _create_refusal(endpoint: Endpoint) -> str:
 class ParentRules(KeyRules):
     """``KeyRules`` that also protect rows that follow a parent.
 
-    Args:
-        key: The foreign key to the parent of the view's rows, or None.
-        permission: What the user needs on that parent to create or move a row.
-
     Attributes:
         url_id: The id of the only parent that the URL admits.
     """
 
-    def __init__(self, user: Any, key: Any, permission: str) -> None:
+    def __init__(self, user: Any, endpoint: Endpoint) -> None:
         super().__init__(user)
         self.url_id: Any = None
-        self._key = key
-        self._permission = permission
+        self._endpoint = endpoint
+        parent = getattr(endpoint.view, "ringward_parent", None)
+        self._key = parent.key if parent and endpoint.mark != "public" else None
+        # What the user needs on that parent to create or move a row.
+        self._permission = endpoint.to_create or endpoint.named("change")
+
+    @cached_property
+    def creation_keys(self) -> list[Any]:
+        """The keys of which a row that this request creates must have one; none for a superuser."""
+        return [] if _is_superuser(self.user) else creation_keys(self._endpoint)
 
     @cached_property
     def permissions(self) -> dict[Any, list[str]]:
@@ -144,6 +176,37 @@ class ParentRules(KeyRules):
         if self._key:
             found[self._key] = [*dict.fromkeys([*found.get(self._key, ()), self._permission])]
         return found
+
+    def check_key(self, row: Any, key: Any, using: str) -> None:
+        """Raise PermissionDenied as ``KeyRules`` does, and also if ``create`` saves a new row that is in no parent."""
+        if key in self.creation_keys and not self._has_parent(row) and not stored_value(row, row._meta.pk, using):
+            self._refuse_parentless()
+        super().check_key(row, key, using)
+
+    def check_created(self, rows: Collection[Any]) -> None:
+        """Raise PermissionDenied unless the user may have created some rows, which ``save()`` may not have seen."""
+        for key in self.creation_keys:
+            keyed = [row for row in rows if isinstance(row, key.model)]
+            if not all(map(self._has_parent, keyed)):
+                self._refuse_parentless()
+            for value in {getattr(row, key.attname) for row in keyed}:
+                self.ensure_settable(key, value=value, exempt=self.created_ids(key))
+
+    def _has_parent(self, row: Any) -> bool:
+        """Return whether one of the keys on which ``create`` relies refers to a row other than the row itself."""
+        for key in (each for each in self.creation_keys if isinstance(row, each.model)):
+            value = getattr(row, key.attname)
+            is_itself = isinstance(row, key_owner(key.related_model)) and id_in(key, value) == id_in(key, row.pk)
+            if value is not None and not is_itself:
+                return True
+        return False
+
+    def _refuse_parentless(self) -> NoReturn:
+        keys = self.creation_keys
+        names = " or ".join(key.name for key in keys)
+        refuse(
+            f"{type(self._endpoint.view).__name__}.create {parentless_problem(keys)}", detail=f"{names} must be set."
+        )
 
     def is_protected(self, key: Any) -> bool:
         """Return whether a key is protected, which here includes the keys of parents and of link tables.

@@ -6,40 +6,24 @@ Each field is checked as it parses its value. What ``validate()`` or ``save()`` 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from copy import copy
 from functools import cache, partial, reduce
-from typing import Any, NamedTuple
+from typing import Any
 
 from django.core.exceptions import PermissionDenied, ValidationError
 from django.db.models import Manager, Model, QuerySet
 from rest_framework.fields import CreateOnlyDefault, HiddenField, empty
+from rest_framework.request import clone_request
 from rest_framework.serializers import BaseSerializer, ListSerializer, Serializer
 
-from .endpoints import Endpoint
-from .field_rules import FieldRules, is_access_field, model_field, name_of
+from .endpoints import STANDARD_METHODS, Endpoint
+from .field_rules import AccessWrite, FieldRules, is_access_field, model_field, name_of
 from .foreign_keys import id_in
 from .unguarded import refuse
-from .views import written_model
+from .views import ASYNC_NAMES, written_model
 
 _UNKNOWN = object()
-
-
-class AccessWrite(NamedTuple):
-    """An access field that a serializer's field sets.
-
-    Attributes:
-        field: The model's field.
-        name: The field of the outermost serializer's model through which it is reached.
-        is_nested: Whether it belongs to a nested serializer, whose rows only the application can identify.
-        is_hidden: Whether a ``HiddenField`` sets it. In a PUT, that would hand the row to whoever saves it.
-        is_move: Whether it is the key to the view's parent, and the value names the new parent.
-    """
-
-    field: Any
-    name: str
-    is_nested: bool
-    is_hidden: bool
-    is_move: bool
 
 
 class InputCheck:
@@ -54,7 +38,7 @@ class InputCheck:
         self._rules = FieldRules(endpoint)
         self._allows = allows
         # A list serializer passes each item through the same fields.
-        self._writes = cache(lambda field, *path: [*access_writes(field, path, endpoint.view)])
+        self._writes = cache(lambda field, *path: [*access_writes(field, path, endpoint)])
 
     def install(self, field: Any) -> None:
         """Make a writable field check each value that it has parsed."""
@@ -86,7 +70,7 @@ class InputCheck:
 
     def _ensure_allowed(self, write: AccessWrite, rows: Sequence[Any]) -> None:
         """Raise PermissionDenied unless the user may change the field of some rows, or without rows, of a new one."""
-        if reason := self._rules.refusal(write.field, write.name, is_new=not rows, is_hidden=write.is_hidden):
+        if reason := self._rules.refusal(write, is_new=not rows):
             refuse(reason, detail=f"{write.name} cannot be set.")
         permission = self._rules.permissions.get(write.name)
         if permission and not all(self._allows(permission, row) for row in rows):
@@ -101,21 +85,23 @@ class InputCheck:
             raise PermissionDenied(f"Setting {write.name} requires the permission {permission} on it.")
 
 
-def access_writes(field: Any, path: Sequence[str], view: Any) -> Iterator[AccessWrite]:
+def access_writes(field: Any, path: Sequence[str], endpoint: Endpoint) -> Iterator[AccessWrite]:
     """Yield the access fields along a path of attributes that a serializer's field sets.
 
     The key to the view's parent counts as one if ``ringward_fields`` names it.
     """
+    view = endpoint.view
     outer = _path_to(field.parent)
     parent = getattr(view, "ringward_parent", None)
     sets_own_column = len(path) == 1 and not (outer or isinstance(field, BaseSerializer))
-    for each in _fields_along(_model_of(field.parent, view), path):
+    for model, each in _fields_along(_model_of(field.parent, view), path):
         is_move = bool(parent and sets_own_column and each == parent.key)
-        if is_access_field(each) or (is_move and each.name in getattr(view, "ringward_fields", ())):
+        if is_access_field(model, name_of(each)) or (is_move and each.name in getattr(view, "ringward_fields", ())):
             first = [*outer, *path][0]
             own = model_field(_model_of(field.root, view), first)
             name = name_of(own) if own else first
-            yield AccessWrite(each, name, bool(outer), isinstance(field, HiddenField), is_move)
+            is_own = _is_own_serializer(field.root, endpoint)
+            yield AccessWrite(model, each, name, bool(outer), isinstance(field, HiddenField), is_move, is_own)
 
 
 def writable_fields(serializer: Any, outer: tuple[type, ...] = ()) -> Iterator[Any]:
@@ -132,6 +118,41 @@ def writable_fields(serializer: Any, outer: tuple[type, ...] = ()) -> Iterator[A
             if not (field.read_only or is_set_once):
                 yield field
                 yield from writable_fields(field, (*outer, type(serializer)))
+
+
+def _is_own_serializer(root: Any, endpoint: Endpoint) -> bool:
+    """Return whether the view chooses a serializer's class for a mapped action, and for none of the standard ones.
+
+    A subclass of their class is not the action's own, since it may have inherited its fields.
+    """
+    view = endpoint.view
+    serializer = root.child if isinstance(root, ListSerializer) else root
+    if not (endpoint.is_mapped_action and hasattr(view, "get_serializer_class")):
+        return False
+    return type(serializer) is _chosen_class(view) and not isinstance(serializer, (*_standard_classes(endpoint),))
+
+
+def _standard_classes(endpoint: Endpoint) -> Iterator[type]:
+    """Yield the view's ``serializer_class``, and the classes that it would choose for the standard actions."""
+    view = copy(endpoint.view)
+    # ``@action(serializer_class=…)`` sets the attribute on the instance, and so does ``as_view()`` for all actions.
+    actions = view.get_extra_actions() if hasattr(view, "get_extra_actions") else ()
+    if any("serializer_class" in each.kwargs and endpoint.action in each.mapping.values() for each in actions):
+        vars(view).pop("serializer_class", None)
+    found = [getattr(type(view), "serializer_class", None)]
+    for action, method in STANDARD_METHODS.items():
+        view.request = clone_request(endpoint.view.request, method.upper())
+        for name in (action, ASYNC_NAMES[action]):
+            view.action = name
+            found.append(_chosen_class(view))
+    return (each for each in found if isinstance(each, type))
+
+
+def _chosen_class(view: Any) -> Any:
+    """Return the view's serializer class; None if it has none for its current action."""
+    with suppress(Exception):
+        return view.get_serializer_class()
+    return None
 
 
 def _path_to(serializer: Any) -> list[str]:
@@ -155,10 +176,12 @@ def _model_of(serializer: Any, view: Any) -> Any:
     return model
 
 
-def _fields_along(model: Any, path: Sequence[str]) -> Iterator[Any]:
+def _fields_along(model: Any, path: Sequence[str]) -> Iterator[tuple[Any, Any]]:
+    """Yield each field along a path of attributes, after the model through which it is reached."""
     for name in path:
         field = model_field(model, name)
-        yield field
+        if field is not None:
+            yield model, field
         model = getattr(field, "related_model", None)
 
 

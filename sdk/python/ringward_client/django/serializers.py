@@ -8,6 +8,7 @@ from functools import cache, partial
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
+from django.db import router, transaction
 from django.db.models import Model, Q, QuerySet
 from rest_framework.fields import SkipField
 from rest_framework.permissions import SAFE_METHODS
@@ -19,6 +20,7 @@ from .declared import has_own_permissions
 from .entity_types import key_owner
 from .field_rules import model_field
 from .foreign_keys import KeyRules
+from .parents import ParentRules
 from .request_data import InputCheck
 from .views import wrap
 
@@ -33,7 +35,7 @@ class SerializerRules:
         to_change: The permission needed to overwrite a row by creating a child model with its key; empty for none.
     """
 
-    def __init__(self, rules: KeyRules, *, input_check: InputCheck, offered: Offered, to_change: str) -> None:
+    def __init__(self, rules: ParentRules, *, input_check: InputCheck, offered: Offered, to_change: str) -> None:
         self._rules = rules
         self._input = input_check
         self._offered = offered
@@ -48,6 +50,8 @@ class SerializerRules:
             if view.request.method not in SAFE_METHODS:  # the browsable API builds a form under the form's method
                 self.restrict(serializer)
                 visit_fields(serializer, _count_hidden_rows)
+                if isinstance(serializer, ListSerializer) and serializer.instance is None and self._rules.creation_keys:
+                    wrap(serializer, "save", self._create_many)
             elif getattr(getattr(view.request, "accepted_renderer", None), "media_type", "") == "text/html":
                 self._for_reading.append(serializer)
             if self._to_change:
@@ -72,6 +76,13 @@ class SerializerRules:
         for serializer in self._for_reading:
             if not isinstance(serializer, ListSerializer):  # which has no form
                 self.restrict(serializer)
+
+    def _create_many(self, save: Any, /, **values: Any) -> Any:
+        """Create all rows of a list or none, and check them afterwards, since ``bulk_create()`` sends no signal."""
+        with transaction.atomic(router.db_for_write(self._rules.creation_keys[0].model)):
+            rows = save(**values)
+            self._rules.check_created(rows)
+        return rows
 
     def _restrict_field(self, serializer: Any, name: str, field: Any) -> None:
         if field.read_only:

@@ -1,11 +1,11 @@
-"""System checks for admins, views and managers that allow more, or less, than a declaration suggests.
+"""System checks for admins and views that allow more, or less, than a declaration suggests.
 
 Their messages are warnings, since an error would stop ``migrate``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -17,11 +17,10 @@ from django.urls import get_resolver
 
 from ..declarations import InvalidDeclaration
 from .admin_checks import locked_admin_fields, unguarded_admins
-from .declared import declarations, has_own_permissions
+from .declared import declarations
 from .ineffective import log_ineffective
-from .managers import restriction_of
 from .routed_views import guarded_views
-from .unguarded import Finding, is_intended, message_of
+from .unguarded import is_intended, message_of
 from .view_checks import (
     bypassed_guards,
     exposing_views,
@@ -33,7 +32,7 @@ from .view_checks import (
 
 
 def check_unguarded(**_: object) -> list[Any]:
-    """Return the warnings W004 to W006."""
+    """Return the warnings W004 and W005."""
     found = {}
     with suppress(InvalidDeclaration, ImproperlyConfigured):  # the other checks report them
         declarations()
@@ -42,7 +41,6 @@ def check_unguarded(**_: object) -> list[Any]:
         followers = {parent.key.model for parent in parents if parent}
         found["W004"] = {*unguarded_admins(followers)} if apps.is_installed("django.contrib.admin") else set()
         found["W005"] = {*bypassed_guards(urls), *exposing_views(urls, followers)}
-        found["W006"] = {*_managers()}
     return [
         checks.Warning(message_of(name, problem), id=f"ringward_client.{code}")
         for code, findings in found.items()
@@ -87,29 +85,6 @@ def check_effects(**_: object) -> list[Any]:
 
 def _urls() -> Sequence[Any]:
     return get_resolver().url_patterns if getattr(settings, "ROOT_URLCONF", None) else ()
-
-
-def _managers() -> Iterator[Finding]:
-    """Find soft deletion that revokes nothing: Django follows a foreign key without the manager of its target."""
-    for model in (each for each in apps.get_models() if "__ringward__" in vars(each) and has_own_permissions(each)):
-        for _, related in model.__ringward__.relations:
-            field = model._meta.get_field(related.path.partition(".")[0])
-            table = field.related_model
-            if field.many_to_many or not (field.concrete and has_own_permissions(table)) or related.all_rows:
-                continue
-            if _hides_rows(table, except_by=table.__ringward__.attributes.values()):
-                remedy = "declare the manager's columns as attributes, and test them in the schema"
-                problem = f"also counts the rows that the manager of {table._meta.label} hides; {remedy}"
-                yield f"{model.__name__}.{related.path}", problem
-
-
-def _hides_rows(model: Any, *, except_by: Iterable[str]) -> bool:
-    try:
-        return bool(
-            restriction_of(model._default_manager, replaced=[*map(model._meta.get_field, except_by)]).conditions
-        )
-    except InvalidDeclaration:  # it filters by the clock, for example
-        return True
 
 
 checks.register(check_unguarded, checks.Tags.urls)

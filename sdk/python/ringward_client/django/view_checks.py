@@ -15,10 +15,10 @@ from django.http import HttpRequest
 
 from .declared import has_own_permissions, link_columns
 from .endpoints import Endpoint, Target
-from .field_rules import FieldRules
-from .parents import action_refusal
+from .field_rules import FieldRules, is_declared_field
+from .parents import action_refusal, creation_keys, parentless_problem
 from .routed_views import classes_of, has_guard, operands_of, routed_views, unguarded_views
-from .unguarded import Finding
+from .unguarded import Finding, is_intended, message_of
 from .views import ASYNC_NAMES, model_of_view, written_model
 
 _WITH_DATA = ("POST", "PUT", "PATCH")
@@ -46,7 +46,8 @@ def exposing_views(patterns: Iterable[Any], followers: Collection[Any]) -> Itera
                     f"lacks RingwardGuard, so Ringward checks no {protected[0]._meta.label} in this view; add it",
                 )
             elif method in _WITH_DATA:
-                for write in _access_writes(view, is_new=method == "POST"):
+                writes = _access_writes(view, method, is_new=method == "POST")
+                for write in (each for each in writes if is_declared_field(each.field)):
                     problem = f"lacks RingwardGuard, so request data can set {write.name}, which decides who has access"
                     yield name, f"{problem}; make that field read-only"
 
@@ -88,19 +89,26 @@ def mistaken_attributes(view: Any) -> Iterator[str]:
 
 
 def refused_actions(views: Iterable[Any]) -> Iterator[str]:
-    """Yield a message for each ``create`` or ``destroy`` for which no permission is named."""
-    return filter(None, map(action_refusal, _writes(views)))
+    """Yield a message for each ``create`` or ``destroy`` for which no permission is named, at least for some rows."""
+    for endpoint in _writes(views):
+        name = f"{type(endpoint.view).__name__}.create"
+        keys = creation_keys(endpoint)
+        if reason := action_refusal(endpoint):
+            yield reason
+        elif keys and not any(_is_always_set(each, endpoint.view) for each in keys) and not is_intended(name):
+            yield message_of(name, parentless_problem(keys))
 
 
 def refused_fields(views: Iterable[Any]) -> Iterator[str]:
-    """Yield one message for each access field that the serializer of a standard action takes in vain."""
+    """Yield one message for each access field that the serializer of a standard or mapped action takes in vain."""
     found: dict[str, list[str]] = defaultdict(list)
-    for endpoint in (each for each in _writes(views) if each.action in ("create", "update", "partial_update")):
+    for endpoint in _writes(views):
+        takes_data = endpoint.is_mapped_action and endpoint.method.upper() in _WITH_DATA
+        if not (takes_data or endpoint.action in ("create", "update", "partial_update")):
+            continue
         is_new = endpoint.action == "create"
-        for write in _access_writes(endpoint.view, is_new=is_new):
-            if reason := FieldRules(endpoint).refusal(
-                write.field, write.name, is_new=is_new, is_hidden=write.is_hidden
-            ):
+        for write in _access_writes(endpoint.view, endpoint.method, is_new=is_new):
+            if reason := FieldRules(endpoint).refusal(write, is_new=is_new):
                 found[reason.split()[0]].append(reason)
     return (". ".join(dict.fromkeys(each)) for each in found.values())
 
@@ -127,15 +135,32 @@ def _give_request(view: Any, method: str) -> None:
     view.format_kwarg = None
 
 
-def _access_writes(view: Any, *, is_new: bool) -> list[Any]:
-    """Return the access fields that a view's serializer sets; none if it can be built only for a real request."""
+def _is_always_set(key: Any, view: Any) -> bool:
+    """Return whether the model, or a field of the view's serializer, rules out a new row without a foreign key."""
+    fields = (each for each in _writable_fields(view, is_new=True) if each.parent is each.root)
+    return not key.null or any(
+        each.source in (key.name, key.attname) and each.required and not each.allow_null for each in fields
+    )
+
+
+def _access_writes(view: Any, method: str, *, is_new: bool) -> list[Any]:
+    """Return the access fields that a view's serializer sets."""
+    access_writes = import_module(".request_data", __package__).access_writes
+    with suppress(Exception):  # any package's view can be among them, and must not make the checks fail
+        endpoint = Endpoint(view, method)
+        fields = _writable_fields(view, is_new=is_new)
+        return [write for each in fields for write in access_writes(each, each.source_attrs, endpoint)]
+    return []
+
+
+def _writable_fields(view: Any, *, is_new: bool) -> list[Any]:
+    """Return the writable fields of a view's serializer; none if it can be built only for a real request."""
     request_data = import_module(".request_data", __package__)  # it needs the framework
     model = written_model(view)
     for build in (getattr(view, "get_serializer", None), getattr(view, "serializer_class", None)):
         with suppress(Exception):
             serializer = build and build(None if is_new or not model else model())
-            fields = request_data.writable_fields(serializer)
-            return [write for each in fields for write in request_data.access_writes(each, each.source_attrs, view)]
+            return [*request_data.writable_fields(serializer)]
     return []
 
 

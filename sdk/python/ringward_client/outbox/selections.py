@@ -65,7 +65,7 @@ class Selection(NamedTuple):
 
     def undecided(self, transaction: Transaction) -> Iterator[tuple[Row, str]]:
         """Yield what the ``undecided`` sources would produce if all their rows counted, each row with the reason."""
-        for source in (each for each in self.declaration.sources if each.undecided):
+        for source in (each for each in self.declaration.sources if each.undecided and each.keeps_hidden):
             whole = self.declaration._replace(sources=[source._replace(conditions=())])
             yield from ((row, source.undecided) for row in self._replace(declaration=whole).wanted(transaction))
 

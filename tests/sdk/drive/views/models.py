@@ -8,3 +8,5 @@ from tests.sdk.drive.models import Document
 class Comment(models.Model):
     document = models.ForeignKey(Document, models.CASCADE, related_name="comments")
     title = models.TextField(default="")
+    answers = models.ForeignKey("self", models.SET_NULL, null=True, related_name="+")
+    quotes = models.ForeignKey(Document, models.SET_NULL, null=True, related_name="+")
