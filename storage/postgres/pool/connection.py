@@ -5,10 +5,10 @@ cancelled, the server answers with a warning only: the rows are visible, and a f
 cancelled. A caller that is cancelled, or has waited for long enough, returns without the answer; the connection stays
 in use until the server has answered.
 
-    answer to COMMIT                          the transaction is
-    acknowledged, without a warning           committed, and replicated where commits wait for that
-    an error                                  rolled back
-    a warning, none in time, connection lost  committed, rolled back, or lost by the next failover: it can't be known
+    answer to COMMIT                            the transaction is
+    acknowledged, without that warning          committed, and replicated where commits wait for that
+    an error                                    rolled back
+    that warning, none in time, no connection   committed, rolled back, or lost by the next failover: it can't be known
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class PooledConnection(asyncpg.Connection):
         idle_since: When it last became idle, in the loop's time.
         replace_at: When its lifetime ends, in the loop's time.
         commit: A COMMIT that the server has not answered yet.
-        warning: The last warning that the server sent.
+        warning: The server's last warning that no standby has confirmed a commit.
         refuses_writes: Whether the server was read-only when it was opened, or was found to be since.
         is_standby: Whether the server was in recovery when it was opened.
         is_direct: Whether no pooler is in between.
@@ -192,11 +192,13 @@ def keepalive_settings(silent_s: int) -> dict[str, str]:
 
 
 def _note_warning(connection: object, message: asyncpg.PostgresLogMessage) -> None:
-    """Store a warning of the server in its connection.
+    """Store in its connection the server's warning that no standby has confirmed a commit.
 
-    The driver calls this before it returns the result that the warning came with.
+    The driver calls this before it returns the result that the warning came with. The text may be translated, and the
+    SQLSTATE is that of any warning, so the source tells. If a proxy has left that out, it could be this warning.
     """
-    if isinstance(connection, PooledConnection) and message.severity_en == "WARNING":
+    may_be_of_standby = message.server_source_function in {"SyncRepWaitForLSN", None}
+    if isinstance(connection, PooledConnection) and message.severity_en == "WARNING" and may_be_of_standby:
         connection.warning = message.message
 
 
@@ -245,7 +247,7 @@ async def commit(
 async def _answer_to(
     connection: PooledConnection, statement: str, arguments: Sequence[object]
 ) -> tuple[Sequence[asyncpg.Record], str]:
-    """Send a statement that commits; return its rows, and the warning that came with them, empty if there was none."""
+    """Send a statement that commits; return its rows, and the warning about a standby, empty if there was none."""
     connection.warning = ""
     rows: Sequence[asyncpg.Record] = ()
     if arguments:

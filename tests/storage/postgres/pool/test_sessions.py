@@ -28,6 +28,13 @@ from tests.support.writes import write_to
 
 ANN = "doc:1#viewer@user:ann"
 GRANT = [Changeset(tuples(ANN))]
+WARN_AT_COMMIT = """
+CREATE FUNCTION warn() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    RAISE WARNING 'database must be vacuumed within 39999999 transactions'; RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER warning AFTER INSERT ON ringward.transactions INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION warn()
+"""
 
 
 @pytest.fixture
@@ -83,10 +90,19 @@ async def opened(stack, settings):
     return store
 
 
+async def test_another_warning_leaves_a_commit_a_success(stack, with_defaults, admin):
+    await admin.execute(WARN_AT_COMMIT)
+    store = await opened(stack, await with_defaults())
+    await write_to(store, "t1", [])  # an open transaction; the next write is a lone call
+    assert await tuples_at(store, await write_to(store, "t1", GRANT)) == [ANN]
+
+
 @pytest.mark.slow
-async def test_an_unconfirmed_commit_is_no_success_where_warnings_are_hidden(stack, route):
-    server = stack.enter_context(postgres_server(synchronous_standby_names="away", client_min_messages="error"))
+async def test_an_unconfirmed_commit_is_no_success_where_warnings_are_hidden_and_translated(stack, route):
+    settings = {"synchronous_standby_names": "away", "client_min_messages": "error", "lc_messages": "C.UTF-8"}
+    server = stack.enter_context(postgres_server(environment=("LANGUAGE=de",), **settings))
     migrate(server.uri())
+    server.execute(WARN_AT_COMMIT)
     server.execute("ALTER ROLE postgres SET synchronous_commit = on")
     store = await opened(stack, PostgresSettings(await route(server), statement_timeout_s=NEVER_S))
     admin = await connected(stack, server.uri())
