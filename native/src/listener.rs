@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
-use crate::client_stream::ClientStream;
+use crate::client_stream::{ClientStream, MAX_CANCELLED_CALLS, Turns};
 use crate::counted::CallCount;
 use crate::refusals::Reason;
 use crate::service::{Origin, Service};
@@ -173,9 +173,8 @@ fn http_of(holding: &Holding) -> http2::Builder<TokioExecutor> {
         .max_concurrent_streams(holding.calls_per_connection)
         // Calls with more than they may have are refused; what is far beyond that HTTP/2 itself refuses, with a 431.
         .max_header_list_size(holding.max_metadata_bytes.saturating_mul(2))
-        // Calls that clients cancelled before they were seen here: on a busy machine some come at once, and what bounds
-        // calls bounds them. More end the connection.
-        .max_pending_accept_reset_streams(holding.calls_per_connection as usize)
+        // Calls that clients cancelled before they were seen here. More would end the connection.
+        .max_pending_accept_reset_streams(MAX_CANCELLED_CALLS)
         .keep_alive_interval(Some(holding.ping_every))
         .keep_alive_timeout(holding.pong_within)
         .auto_date_header(false);
@@ -226,7 +225,8 @@ impl Connection {
     {
         let Self { peer, http, service, max_calls, age, age_grace, mut phase, .. } = self;
         let greeted = Arc::new(AtomicBool::new(false));
-        let stream = ClientStream::new(stream, greeted.clone());
+        let turns = Turns::default();
+        let stream = ClientStream::new(stream, greeted.clone(), turns.clone());
         let memory = service.connection_memory();
         let calls = CallCount::default();
         let origin = Arc::new(Origin { peer: peer.to_string(), memory: memory.clone(), calls, max_calls });
@@ -240,7 +240,7 @@ impl Connection {
         let mut is_greeted = false;
         let grace = loop {
             tokio::select! {
-                _ = connection.as_mut() => return,
+                _ = turns.run(connection.as_mut()) => return,
                 () = memory.answers_exceed_share() => return,
                 () = silence.as_mut(), if !is_greeted => {
                     if !greeted.load(Ordering::Relaxed) {
@@ -262,7 +262,7 @@ impl Connection {
         }
         connection.as_mut().graceful_shutdown();
         tokio::select! {
-            _ = connection => {} // however it ends, it has ended
+            _ = turns.run(connection) => {} // however it ends, it has ended
             () = memory.answers_exceed_share() => {}
             () = sleep(grace) => {}
         }
