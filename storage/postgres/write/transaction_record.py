@@ -21,6 +21,7 @@ from ringward.model.snapshot import Snapshot
 from ringward.storage.base import RequiredSchema
 from ringward.storage.history.entries import stored_author
 from ringward.storage.postgres.admin.readiness import ensure_counter
+from ringward.storage.postgres.row_security import STOPS_REVOCATIONS, rows_hidden
 from ringward.storage.postgres.snapshots import LIVE, raised, snapshot_of, snapshot_with, trimmed
 from ringward.storage.postgres.write.changes import NetChange, array_literal
 from ringward.storage.postgres.write.locks import Locks
@@ -29,8 +30,13 @@ from ringward.storage.write_queue import RenamesChanged
 _ROWS = ", ".join(f"${number}::text::text[]" for number in range(11, 17))
 WRITE = f"""
 SELECT * FROM ringward.write($1, $2, $3, $4::text::uuid, $5, $6, $7, $8, $9::text::text[], $10, {_ROWS}, $17)
-"""  # noqa: S608 - numbers
-"""SQL that takes ``WriteCall.arguments``."""
+WHERE coalesce($13::text, $15::text, $16::text) IS NULL OR NOT {STOPS_REVOCATIONS}
+"""  # noqa: S608 - constants
+"""SQL that takes ``WriteCall.arguments``, and whose rows ``result_of`` takes.
+
+The condition names no column, so the server tests it first, and makes no call if it is false. It holds for every call
+that adds no relationship, attribute or time.
+"""
 
 _RECORD_HISTORY_NOW = "SET CONSTRAINTS ALL IMMEDIATE"  # runs the history's deferred trigger
 # The conditions are those of ``read/head_query.py``, which keep the planner to the indexes by transaction.
@@ -170,6 +176,13 @@ class WriteCall(NamedTuple):
         )
 
 
+def result_of(rows: Sequence[asyncpg.Record]) -> asyncpg.Record:
+    """Return the result of ``WRITE``, or raise StorageFailed if row-level security has prevented the call."""
+    if not rows:
+        raise rows_hidden()
+    return rows[0]
+
+
 def new_attempt() -> str:
     """Return a number that no other transaction has. It begins with the time, so that its index grows at one end."""
     return f"{time_ns():016x}{random.getrandbits(64):016x}"
@@ -181,7 +194,7 @@ async def record_transaction(connection: asyncpg.Connection, call: WriteCall, at
     Raises as ``WriteCall.record_in``.
     """
     attempt = attempt or new_attempt()
-    (result,) = await connection.fetch(WRITE, *call.arguments(attempt))
+    result = result_of(await connection.fetch(WRITE, *call.arguments(attempt)))
     return call.record_in(result, attempt)
 
 
@@ -189,7 +202,7 @@ async def change_rows(connection: asyncpg.Connection, record: TransactionRecord,
     """Change any number of rows in a recorded transaction, and return its record with the deleted items."""
     deleted = [*record.deleted]
     for part in rows.parts():
-        (result,) = await connection.fetch(WRITE, *WriteCall(record.tenant, part).arguments(None))
+        result = result_of(await connection.fetch(WRITE, *WriteCall(record.tenant, part).arguments(None)))
         deleted += result["deleted"] or ()
     return record._replace(deleted=deleted)
 

@@ -45,6 +45,7 @@ from ringward.storage.postgres.write.transaction_record import (
     WriteCall,
     new_attempt,
     record_transaction,
+    result_of,
 )
 
 MAX_DELAY_S = 0.5
@@ -202,7 +203,7 @@ class PostgresWriter:
         begin_by = now + min(begin_within_s, MAX_DELAY_S)
         arguments = call.arguments(attempt, locks, begin_by=begin_by, commit_by=now + commit_within_s)
         try:
-            (result,) = await commit(connection, WRITE, *arguments, patience_s=self._patience_s)
+            result = result_of(await commit(connection, WRITE, *arguments, patience_s=self._patience_s))
         except asyncpg.PostgresError as error:
             if table_with_taken_id(error):  # a retry would take the next id, and hide that the sequence is behind
                 raise

@@ -8,7 +8,9 @@ from functools import partial
 import asyncpg
 import pytest
 
+from ringward.model.attributes import Attribute
 from ringward.model.errors import StorageFailed
+from ringward.model.periods import Period
 from ringward.storage.base import Changeset
 from ringward.storage.postgres.admin.migrating import Migrations
 from ringward.storage.postgres.admin.readiness import is_migrated, open_connection
@@ -22,9 +24,11 @@ from tests.support.pgbouncer import pooled
 from tests.support.postgres import migrate, postgres_server, replica_of
 from tests.support.programs import finished
 from tests.support.store_examples import tuples, tuples_at
+from tests.support.store_reads import changes
 from tests.support.writes import delete_from, write_to
 
 BAN = "shed:s1#barred@user:zoe"
+PUBLIC = Attribute.parse("shed:s1$public|boolean:true")
 HIDE_BANS = """
     ALTER TABLE ringward.tuples ENABLE ROW LEVEL SECURITY;
     CREATE POLICY no_bans ON ringward.tuples USING (relation <> 'barred')
@@ -32,6 +36,18 @@ HIDE_BANS = """
 ON_ALL_TABLES = """DO $$ DECLARE name text; BEGIN
     FOR name IN SELECT tablename FROM pg_tables WHERE schemaname = 'ringward' LOOP
         EXECUTE format('ALTER TABLE ringward.%I ENABLE ROW LEVEL SECURITY', name);
+    END LOOP;
+END $$"""
+FORCE = "ALTER TABLE ringward.{} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY"
+IS_GRANTED = "SELECT EXISTS (SELECT FROM ringward.tuples WHERE tenant = $1 AND relation = 'opener')"
+GIVE_TO_OWNER = """DO $$ DECLARE object text; BEGIN
+    CREATE ROLE {0};
+    FOR object IN SELECT 'SCHEMA ringward'
+        UNION ALL SELECT 'TABLE ' || oid::regclass FROM pg_class
+            WHERE relnamespace = 'ringward'::regnamespace AND relkind IN ('r', 'v')
+        UNION ALL SELECT 'FUNCTION ' || oid::regprocedure FROM pg_proc WHERE pronamespace = 'ringward'::regnamespace
+    LOOP
+        EXECUTE 'ALTER ' || object || ' OWNER TO {0}';
     END LOOP;
 END $$"""
 CREATE_ROLE = """
@@ -111,6 +127,73 @@ async def test_policies_that_are_forced_on_the_owner_stop_the_start(database, ad
     await admin.execute(f"{HIDE_BANS}; ALTER TABLE ringward.tuples OWNER TO {role}, FORCE ROW LEVEL SECURITY")
     with pytest.raises(StorageFailed, match=r"ALTER TABLE ringward\.tuples DISABLE"):
         await PostgresStorage.open(PostgresSettings(database))
+
+
+async def test_policies_that_are_forced_on_the_triggers_stop_the_start_of_an_exempt_role(stack, settings, admin, role):
+    await admin.execute(f"ALTER ROLE {role} BYPASSRLS; {GIVE_TO_OWNER.format(f'owner_of_{role}')}")
+    await admin.execute(f"{ON_ALL_TABLES}; ALTER TABLE ringward.decisions FORCE ROW LEVEL SECURITY")
+    await opened(stack, settings)
+    await admin.execute(FORCE.format("tuples"))
+    with pytest.raises(StorageFailed, match=f"owner_of_{role}.*revocations") as refused:
+        await PostgresStorage.open(settings)
+    await admin.execute(re.search("`(.*)`", str(refused.value))[1])
+    assert await admin.fetchval("SELECT relrowsecurity FROM pg_class WHERE oid = 'ringward.tuples'::regclass")
+    await opened(stack, settings)
+
+    await admin.execute(f"{FORCE.format('tuples')}; ALTER ROLE owner_of_{role} BYPASSRLS")
+    store = await opened(stack, settings)
+    await write_to(store, "t1", [Changeset(tuples(BAN))])
+    await write_to(store, "t1", [Changeset(tuples_deleted=tuples(BAN))])
+    assert await changes(store, "t1") == [f"-{BAN}", f"+{BAN}"]
+
+
+async def succeeds(call):
+    try:
+        await call
+    except StorageFailed as error:
+        assert "row-level security" in str(error)  # noqa: PT017 - either outcome can be right
+        return False
+    return True
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("applies_to", ["node", "triggers"])
+async def test_no_grant_succeeds_while_a_revocation_fails(stack, settings, admin, role, applies_to):
+    await admin.execute(GIVE_TO_OWNER.format(f"owner_of_{role}"))
+    await admin.execute(f"ALTER ROLE {role if applies_to == 'triggers' else f'owner_of_{role}'} BYPASSRLS")
+    store = await opened(stack, settings)
+    outcomes = {}
+    for (table,) in await admin.fetch("SELECT tablename FROM pg_tables WHERE schemaname = 'ringward'"):
+        timed = tuples("shed:s2#opener@user:ann")
+        timed_grant = Changeset(timed, periods=dict.fromkeys(timed, Period(None, 2**32)))
+        await store.tenants.create(table, "")
+        await write_to(store, table, [Changeset(tuples(BAN))])
+        await admin.execute(FORCE.format(table))
+        grants = [Changeset(tuples("shed:s3#opener@user:ann")), timed_grant, Changeset(attributes_written=[PUBLIC])]
+        has_granted = any([await succeeds(write_to(store, table, [each])) for each in grants])
+        assert has_granted == await admin.fetchval(IS_GRANTED, table)
+        outcomes[table] = (
+            has_granted,
+            await succeeds(write_to(store, table, [Changeset(tuples_deleted=tuples(BAN))])),
+            await succeeds(delete_from(store, table, TupleFilter(entity_type="shed"))),
+            await succeeds(store.tenants.delete(table)),
+        )
+        await admin.execute(f"ALTER TABLE ringward.{table} DISABLE ROW LEVEL SECURITY")
+    assert {table: each for table, each in outcomes.items() if each[0] and not all(each)} == {}
+    assert outcomes["migrations"] == (True, True, True, True)
+    # A revocation that names its row fails only if it needs the table.
+    assert outcomes["history" if applies_to == "node" else "tenants"][1]
+
+
+async def test_the_start_tests_the_owner_of_each_function_that_runs_as_its_owner(database, admin, role):
+    await admin.execute(f"ALTER ROLE {role} BYPASSRLS; CREATE ROLE other_{role}; {HIDE_BANS}")
+    functions = await admin.fetch("SELECT oid::regproc::text FROM pg_proc WHERE prosecdef")
+    assert functions
+    for (function,) in functions:
+        await admin.execute(f"ALTER FUNCTION {function} OWNER TO other_{role}")
+        with pytest.raises(StorageFailed, match=rf"other_{role}.*ringward\.tuples DISABLE"):
+            await is_migrated(PostgresSettings(database))
+        await admin.execute(f"ALTER FUNCTION {function} OWNER TO postgres")
 
 
 async def test_a_migration_names_row_security_instead_of_a_missing_privilege(settings, admin):
