@@ -41,7 +41,7 @@ def test_an_upgrade_and_its_rollback_fail_no_call(release: Release) -> None:
     with load.running(writes=False):  # writes fail until the previous release has taken over
         upgraded = release.pods()[0]["metadata"]["name"]
         release.roll_back(1)
-        revert = ("ringward", "migrate", "down", "--config", "/etc/ringward/config.yaml")
+        revert = ("ringward", "migrate", "down", "--target=14", "--config", "/etc/ringward/config.yaml")
         release.kubectl("exec", upgraded, "--container=ringward", "--", *revert)
         release.kubectl("rollout", "status", "deployment/ringward", f"--timeout={PATIENCE_S}s")
         assert images() == {"ringward:previous"}

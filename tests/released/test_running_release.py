@@ -4,7 +4,6 @@ import asyncio
 import json
 import time
 from contextlib import ExitStack
-from functools import partial
 from shlex import split
 
 import asyncpg
@@ -12,7 +11,7 @@ import pytest
 from click.testing import CliRunner
 
 from ringward.cli.main import main
-from tests.support.eventually import eventually, wait_until
+from tests.support.eventually import wait_until
 from tests.support.patience import PATIENCE_S
 from tests.support.programs import RINGWARD, read_until, started
 from tests.support.releases import NEWEST, program_of
@@ -21,13 +20,7 @@ from tests.support.renamed_schemas import LIVE, NEW, OLD
 pytestmark = pytest.mark.slow
 
 SERVE = "serve --grpc-port=0 --http-enabled=false --server-host=127.0.0.1 --log-level=error"
-TABLES = ("tuples", "attributes", "schedule", "transactions", "deletions_of_tenants", "history")
 ANN, BEN, CY, EVE = (f"doc:1#viewer@user:{name}" for name in ("ann", "ben", "cy", "eve"))
-COLLECT = [f"--database-garbage-collection-{option}" for option in ("enabled=true", "interval=1s", "window=1s")]
-STEP_15 = "ringward.storage.postgres.migrations.versions.0015_writes"
-OWNED = "entity user {} entity doc { relation owner @user }"
-FILTER = "filter doc#owner@user:cy --column owner"
-CORRECTED = "owner in [cy] and not id in [2]\n"
 
 
 class Site:
@@ -48,11 +41,8 @@ class Site:
         assert result.exit_code == code, f"{command}: {result.output}"
         return result.stdout
 
-    def error_of(self, name, command):
-        """Return the message of a current command that calls a node and fails."""
-        result = CliRunner().invoke(main, [*split(command), "--address", self._addresses[name]])
-        assert result.exit_code == 2, f"{command}: {result.output}"
-        return " ".join(result.stderr.split())
+    def migrate(self, direction):
+        assert CliRunner().invoke(main, ["migrate", direction, f"--database-uri={self.uri}"]).exit_code == 0
 
     def run_released(self, command, *, calls_node=True):
         """Return the exit code and the output of a command of the last release."""
@@ -83,9 +73,6 @@ class Site:
                 await connection.close()
 
         return asyncio.run(fetch())
-
-    def rows(self):
-        return [self.sql(f"SELECT ARRAY(SELECT x::text FROM ringward.{table} AS x ORDER BY 1)") for table in TABLES]
 
 
 @pytest.fixture
@@ -142,33 +129,21 @@ def test_it_grants_and_revokes_and_the_history_has_every_author(site):
     site.run("old", "tenant delete other --yes")
 
 
-def test_what_needs_the_history_fails_there_and_changes_nothing(site):
+def test_it_reads_the_history_undoes_and_erases_but_does_not_start_again(site):
+    site.run("old", "history")  # so that its statements are prepared before the view changes once more
+    for command in ("down", "up"):
+        site.migrate(command)
     site.run("new", f"data write {BEN} --reason new")
-    request_id = site.history()[-1]["author"]["request_id"]
-    before = site.rows()
-    for command in (
-        "history",
-        "history doc:1",
-        "history --subject user:ben",
-        "history --deleted",
-        f"history --request-id {request_id}",
-        f"undo --request-id {request_id} --yes",
-        f"undo --request-id {request_id} --dry-run",
-        "erase user:ben --yes",
-        "erase user:ben --dry-run",
-        "erase user:nobody --dry-run",
-        "explain doc:1#view@user:ben",
-        "explain doc:1#view@user:nobody",
-    ):
-        code, output = site.run_released(command)
-        assert (code, output) == (2, "error: the store failed; the log of the node says why"), command
-        assert site.rows() == before, command
-    code, output = site.run_released("repair datastore", calls_node=False)
-    assert (code, "record_tenants() does not exist" in output) == (1, True)
-    code, output = site.run_released(SERVE, calls_node=False)
-    assert (code, "the database is at migration 15" in output) == (1, True)
     site.run("new", f"data write {CY}")
-    site.expect("ann", "ben", "cy")
+    assert site.history("old") == site.history()
+    assert site.run_released(f"undo --request-id {site.history()[-1]['author']['request_id']} --yes")[0] == 0
+    site.expect("ann", "ben")
+    assert site.run_released("erase user:ben --yes")[0] == 0
+    site.expect("ann")
+    assert ":ben" not in str(site.history())
+    for command in (SERVE, "repair datastore"):
+        code, output = site.run_released(command, calls_node=False)
+        assert (code, "the database is at migration 16" in output) == (1, True)
 
 
 def test_the_past_is_right_there(site):
@@ -180,74 +155,33 @@ def test_the_past_is_right_there(site):
     assert site.run("old", f"data read doc:1 --as-of {token}") == site.run("new", f"data read doc:1 --as-of {token}")
 
 
-def end_first_times(site):
-    """Let a new node write the database's first temporary relationship, and collect it after its end."""
-    site.write_schema("new", OWNED)
-    end = time.strftime("%FT%TZ", time.gmtime(time.time() + 2))
-    site.run("new", f"data write doc:2#owner@user:cy --until {end}")
-    site.start("collector", *COLLECT)
-    asyncio.run(eventually(partial(asyncio.to_thread, site.sql, "SELECT count(*) = 0 FROM ringward.schedule")))
-
-
-def test_its_list_filters_know_of_an_end_whose_rows_were_collected(site):
-    site.write_schema("new", NEW)
-    end_first_times(site)
-    assert site.run("old", FILTER) == site.run("new", FILTER) == CORRECTED
-
-
-def test_its_list_filters_know_of_such_an_end_after_a_rollback_that_fails_late(database, tmp_path, monkeypatch):
-    with ExitStack() as stack:
-        site = Site(stack, tmp_path, database)
-        site.start("new")
-        end_first_times(site)
-        monkeypatch.setattr(f"{STEP_15}.CLEAN_UP", ["SELECT 1 / 0"])
-        assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 1
-        site.start("old")
-        assert site.run("old", FILTER) == CORRECTED
-
-
 def test_it_lists_the_same_history_after_a_rollback(site):
     site.run("new", f"data write {BEN} doc:1#banned@user:ann --reason new")
     site.run("new", f"data write {CY} --until 2099-01-01T00:00Z")
     token = json.loads(site.run("new", f"data write {EVE} --output jsonl"))["snap_token"]
     history, rows = site.history(), site.run("new", "data read")
-    for entry in history:
-        entry.pop("renamed_tuple", None)  # derived, and only by this release
-    assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 0
-    site.run("new", f"data delete {BEN}", code=2)
+    site.migrate("down")
     for is_restarted in (False, True):
         if is_restarted:
             site.start("old")
-        assert site.history("old") == history
+        assert site.history("old") == site.history("new") == history
         assert site.run("old", "data read") == site.run("old", f"data read --at {token}") == rows
         assert "The read lease is 20 ms." in site.run("old", "lease show")
         site.expect("ben", "cy", "eve")
     site.run("old", "data delete doc:1#blocked@user:ann")
     site.expect("ann", "ben", "cy", "eve")
+    site.run("new", f"data delete {BEN}")  # a new node works until it is replaced
+    site.run("new", "data write doc:1#banned@user:cy")
+    site.expect("ann", "eve")
     assert site.run_released("repair datastore", calls_node=False)[1].endswith("nothing to repair")
 
 
-@pytest.mark.parametrize("eraser", ["old", "new"])
-def test_an_erasure_redacts_no_entry_of_the_release_in_place_of_a_moved_one(site, eraser):
-    if eraser == "new":  # as after logical replication, which can give out the ids of rows again
-        site.sql("SELECT setval(pg_get_serial_sequence('ringward.tuples', 'id'), max(id)) FROM ringward.tuples")
+def test_an_erasure_redacts_no_entry_of_the_release_in_place_of_a_moved_one(site):
+    # As after logical replication, which can give out the ids of rows again.
+    site.sql("SELECT setval(pg_get_serial_sequence('ringward.tuples', 'id'), max(id)) FROM ringward.tuples")
     before = site.sql("SELECT ARRAY(SELECT entry::text FROM ringward.entries AS entry WHERE tenant = 't1' ORDER BY 1)")
     site.run("new", f"data write {BEN} {CY} {EVE} --reason 'asked by user:zoe'")
     site.run("new", f"data delete {BEN} {CY} {EVE}")
-    if eraser == "old":
-        assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 0
-        assert site.run_released("erase user:zoe --yes")[0] == 0
-        assert CliRunner().invoke(main, ["migrate", "up", f"--database-uri={site.uri}"]).exit_code == 0
-    else:
-        site.run("new", "erase user:zoe --yes")
+    site.run("new", "erase user:zoe --yes")
     after = site.sql("SELECT ARRAY(SELECT entry::text FROM ringward.entries AS entry)")
     assert ({*before} - {*after}, [each for each in after if "zoe" in each]) == (set(), [])
-
-
-def test_a_new_node_says_why_it_fails_during_a_rollback(site):
-    assert CliRunner().invoke(main, ["migrate", "down", f"--database-uri={site.uri}"]).exit_code == 0
-    for command in (f"data write {BEN}", f"data delete {ANN}", "history"):
-        assert "in a rollback, call a node of the earlier release" in site.error_of("new", command), command
-    site.expect("ann")
-    site.run("old", f"data write {BEN}")
-    site.expect("ann", "ben")

@@ -134,12 +134,11 @@ async def load_on(
     *options: tuple[str, object],
     beside: Load | None = None,
     credentials: grpc.ChannelCredentials | None = None,
-    writes: bool = True,
 ) -> AsyncIterator[Load]:
     """Callers of all nodes while the context lasts.
 
     addresses: where they serve clients, by name. options: of the channels. beside: a load they add to, if there is one.
-    credentials: for TLS. writes: False to only ask about the groups of the other load.
+    credentials: for TLS.
     """
     load = beside or Load()
     is_over = asyncio.Event()
@@ -154,8 +153,7 @@ async def load_on(
             await first.write(*(f"group:users#member@user:u{number}" for number in range(_USERS)))
         async with asyncio.TaskGroup() as callers:
             for name, client in clients.items():
-                if writes:
-                    callers.create_task(_write(load, is_over, name, client.within(_WRITE_DEADLINE_S)))
+                callers.create_task(_write(load, is_over, name, client.within(_WRITE_DEADLINE_S)))
                 for _ in range(_ASKERS):
                     callers.create_task(_ask(load, is_over, name, client))
             try:

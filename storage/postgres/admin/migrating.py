@@ -48,7 +48,7 @@ Connect = Callable[[], Awaitable[asyncpg.Connection]]
 LATEST = 0
 
 _SCHEDULE_STEP = 5
-_SEPARATE_STEPS = (11, 12, 13, 14, 15)
+_SEPARATE_STEPS = (11, 12, 13, 14, 15, 16)
 
 _writes = import_module("ringward.storage.postgres.migrations.versions.0015_writes")
 
@@ -127,7 +127,8 @@ class Migrations:
         removed: list[MigrationStep] = []
         with _report_committed(removed, "reverted"):
             async with self._turn():
-                if target < readiness.WRITES_STEP <= await self._read(self._current):
+                current = await self._read(self._current)
+                if (target or current - 1) < readiness.WRITES_STEP <= current:
                     await self._run_each([_writes.CLOSE_FENCE])
                 while steps := await self._run(downgrade):
                     removed += steps

@@ -40,6 +40,7 @@ STEPS = (
     "0013_changed_types.py",
     "0014_renames.py",
     "0015_writes.py",
+    "0016_row_security.py",
 )
 FIRST, LAST = STEPS[0], STEPS[-1]
 
@@ -99,7 +100,7 @@ def test_up_status_down_and_reset_say_what_they_did(uri: str) -> None:
 def test_down_warns_only_of_what_its_steps_lose(uri: str) -> None:
     at = f"--database-uri={uri}"
     assert run("migrate", "up", at).exit_code == 0
-    assert "No data is lost." in run("migrate", "down", at).stderr
+    assert "No data is lost." in run("migrate", "down", at, "--target=14").stderr
     assert "forget finished renames" in run("migrate", "down", at).stderr
     assert "No data is lost." in run("migrate", "down", at, "--target=7").stderr
     assert "snap tokens" in run("migrate", "down", at, "--target=4").stderr

@@ -38,7 +38,7 @@ RENAMED = SCHEMA.replace("viewer @user @group#member", "reader @user @group#memb
 CALLERS = ("first", "second", "third")  # each has one writer and three askers
 USERS = [f"group:users#member@user:u{number}" for number in range(6)]  # those of the load
 LEASE = "200ms"  # long enough for nodes on a busy machine to renew it in time
-LAST_MIGRATION = 14  # of the last release
+LAST_MIGRATION = 15  # of the last release
 FAR_PERIODS = {  # written by an old node and by a new one
     "o": "doc:far#viewer@user:old from 2099-01-01T09:00:00Z until 2099-02-01T17:00:00Z",
     "b": "doc:far#viewer@user:new from 2099-03-01T09:00:00Z until 2099-04-01T17:00:00Z",
@@ -94,17 +94,14 @@ class Rollout:
         await load.goes_on(*CALLERS, more=200)
 
     async def ensure_status(self):
-        """The current command shows all nodes through any of them, and their counters through an upgraded one."""
+        """The current command shows all nodes and their counters through any of them."""
         for name in self.running:
             words = ("cluster", "status", "--json")
             nodes = json.loads((await self.run(name, *words, code=RINGWARD))[0])
             assert {node["address"] for node in nodes} == {self._fleet[each].address for each in self.running}
             assert {node["health"] for node in nodes} == {"serving"}
             assert nodes[0]["verdict"]["state"] != "failing"
-            if name in UPGRADED:
-                assert all(len(node["members"]) == 3 and node["cache"]["asked"] for node in nodes)
-            else:
-                assert {node["cache"] for node in nodes} == {None}
+            assert all(len(node["members"]) == 3 and node["cache"]["asked"] for node in nodes)
 
     async def ensure_forwarding(self):
         """Wait until an old node has answered for an upgraded one, and the other way round."""
@@ -266,7 +263,6 @@ async def upgrade(rollout, uri, load, grants):
 
 
 async def roll_back(rollout, uri, load, home):
-    """New nodes cannot write after the migration is reverted, so this load only checks."""
     result = await asyncio.to_thread(finished, "migrate", "down", f"--database-uri={uri}", home=home)
     assert result.returncode == 0, result.stderr
     assert await migration_of(uri) == LAST_MIGRATION
@@ -309,9 +305,8 @@ async def test_an_upgrade_and_a_rollback_under_load_lose_nothing(databases, tmp_
             async with calling(), temporary_grants_on(target) as grants:
                 await upgrade(rollout, uri, load, grants)
                 await aged.ensure_whole(fleet["c"].client_address)
-            async with calling(writes=False):
-                await roll_back(rollout, uri, load, tmp_path)
             async with calling():
+                await roll_back(rollout, uri, load, tmp_path)
                 await rollout.import_rows("x", viewers("wrong", 100))
                 await load.goes_on(*CALLERS, more=200)
 

@@ -103,7 +103,7 @@ _LOSSES = {
     4: "The history of all tenants is deleted.",
     7: "After another upgrade, earlier snap tokens can count as lost.",
     14: "Nodes forget finished renames, and accept the schema versions and snap tokens that those have retired.",
-    **dict.fromkeys((5, 6, 8, 9, 10, 11, 12, 13, 15), ""),
+    **dict.fromkeys((5, 6, 8, 9, 10, 11, 12, 13, 15, 16), ""),
 }
 
 _MIGRATE_EPILOG = """\b

@@ -13,6 +13,7 @@ A step that has been released is never changed.
     0013         the entity types that a large transaction has changed
     0014         the steps of renames, and the triggers that refuse the writes of earlier releases during one
     0015         the function for writes, and entries of the history in live rows; removes those triggers and the fence
+    0016         the view of the history's entries, with the privileges and the row-level security of its reader
 
 Start at 0001_tables.py.
 """

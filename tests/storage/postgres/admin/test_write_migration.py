@@ -106,7 +106,7 @@ async def test_the_earlier_steps_and_the_way_back_give_the_objects_of_the_releas
     with started("migrate", "up", f"--database-uri={empty}", home=tmp_path, code=program_of(BEFORE)) as old:
         assert old.wait(timeout=PATIENCE_S) == 0
     released = shape_of(databases.server, empty)
-    await migrations(empty).up()
+    await migrations(empty).up(15)
     upgraded = [line.replace("fenced_", "") for line in shape_of(databases.server, empty)]
     assert numbers(await migrations(empty).down()) == [15]
     reverted = shape_of(databases.server, empty)
@@ -130,10 +130,10 @@ async def go_back_and_forth(uri):
     assert len(listed) == 5
     async with connected(uri) as sql:
         stored = await sql.fetch(f"SELECT {columns} FROM ringward.entries ORDER BY 1, 2")
-        assert numbers(await migrations(uri).down()) == [15]
+        assert numbers(await migrations(uri).down(14)) == [16, 15]
         assert await sql.fetch(f"SELECT {columns} FROM ringward.history ORDER BY 1, 2") == stored
         assert await sql.fetchval("SELECT fenced_id_offset FROM ringward.horizon") == 0
-    assert numbers(await migrations(uri).up()) == [15]
+    assert numbers(await migrations(uri).up()) == [15, 16]
     async with opened(uri) as store:
         assert await entries(store, "t1") == listed
 
@@ -164,7 +164,7 @@ async def interrupt_and_resume(uri, *, is_partitioned):
             await eventually(partial(sql.fetchval, "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation > 0"))
             await sql.execute("TABLE ringward.tuples; TABLE ringward.transactions; TABLE ringward.schemas")
             built = await sql.fetch(NEW_INDEXES)
-        assert numbers(await migrating) == [15]
+        assert numbers(await migrating) == [15, 16]
         assert [row["indisvalid"] for row in built] == [True] * (5 if is_partitioned else 2)
         assert await sql.fetch(NEW_INDEXES) == built
     async with opened(uri) as store:
@@ -178,7 +178,7 @@ async def test_indexes_are_built_beside_writes_also_after_an_interruption(uri, i
 
 async def migrate_together(uri):
     results = await asyncio.gather(*(migrations(uri).up() for _ in range(6)))
-    assert sorted(map(numbers, results)) == [[]] * 5 + [[15]]
+    assert sorted(number for steps in results for number in numbers(steps)) == [15, 16]
 
 
 async def test_of_several_nodes_one_migrates(uri):
@@ -190,7 +190,7 @@ async def test_two_connections_of_a_pooler_suffice(uri, databases):
     with pooled(databases.server, connections=2) as pooler:
         through = pooler.uri(uri.rpartition("/")[2])
         await migrate_together(through)
-        assert numbers(await migrations(through).down(13)) == [15, 14]
+        assert numbers(await migrations(through).down(13)) == [16, 15, 14]
 
 
 @pytest.mark.extended
@@ -218,7 +218,7 @@ async def test_the_release_starts_and_writes_after_a_failure_in_any_part(uri, tm
         await old.write_schema("entity user {} entity doc { relation viewer @user }")
         await old.write(BEN)
         assert await old.can(BEN)
-    assert numbers(await migrations(uri).up()) == [15]
+    assert numbers(await migrations(uri).up()) == [15, 16]
     async with opened(uri) as store:
         assert [change for change in await changes(store, "t1") if "#" in change] == [f"+{BEN}", f"+{ANN}"]
 
@@ -228,6 +228,7 @@ async def test_a_failure_on_the_way_back_loses_and_repeats_no_entry(database, ta
     async with opened(database) as store:
         await write_to(store, "t1", [Changeset(tuples(ANN))], author=AUTHOR)
         listed = await entries(store, "t1")
+    await migrations(database).down(15)
     async with connected(database) as reader, reader.transaction():
         await reader.execute(f"LOCK ringward.{table} IN ACCESS SHARE MODE")
         with pytest.raises(Unavailable, match="reverted before this error: 15" if step == 14 else "too long$"):
@@ -241,7 +242,7 @@ async def test_a_failure_on_the_way_back_loses_and_repeats_no_entry(database, ta
 async def test_a_node_cannot_write_after_the_way_back_but_still_reads(database):
     async with opened(database) as store:
         written = await write_to(store, "t1", [Changeset(tuples(ANN))])
-        await migrations(database).down()
+        await migrations(database).down(14)
         with pytest.raises(StorageFailed, match="ringward migrate up"):
             await write_to(store, "t1", [Changeset(tuples(BEN))])
         assert (await store.head("t1")).snapshot == written
@@ -250,7 +251,7 @@ async def test_a_node_cannot_write_after_the_way_back_but_still_reads(database):
 async def test_a_node_that_meets_the_lease_fence_after_the_way_back_is_not_called_too_old(database):
     async with opened(database) as store, connected(database) as sql:
         await sql.execute("UPDATE ringward.horizon SET lease_ms = 20, wait_ms = 20")
-        await migrations(database).down()
+        await migrations(database).down(14)
         with pytest.raises(StorageFailed, match=r"has tables of an earlier version; unless you are rolling back"):
             await store.bundles.write("t1", [Bundle("empty", (), ())])
 
@@ -282,7 +283,7 @@ async def test_roles_keep_what_they_could_do_and_gain_nothing(empty):
     async with connected(uris[stranger]) as sql:
         with pytest.raises(asyncpg.InsufficientPrivilegeError):
             await sql.execute("TABLE ringward.entries")
-    assert numbers(await migrations(uris[owner]).down()) == [15]
+    assert numbers(await migrations(uris[owner]).down(14)) == [16, 15]
 
 
 each_damage = pytest.mark.parametrize(
