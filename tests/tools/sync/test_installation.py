@@ -156,6 +156,16 @@ def test_a_role_without_privileges_writes_and_waits(app):
         app.sql("DELETE FROM ringward_sync.ringward_outbox")
 
 
+def test_wait_fails_if_row_level_security_could_hide_the_change(app):
+    role = f"r{uuid4().hex}"
+    receipt = app.commit(share("ann", "BANNED"))
+    app.sql(f"""CREATE ROLE {role}; GRANT SELECT ON ALL TABLES IN SCHEMA ringward_sync TO {role};
+        GRANT USAGE ON SCHEMA public TO {role}; ALTER FUNCTION ringward_sync.wait OWNER TO {role};
+        ALTER TABLE ringward_sync.ringward_outbox ENABLE ROW LEVEL SECURITY""")
+    with pytest.raises(psycopg.Error, match="row-level security"):
+        app.wait(receipt)
+
+
 def test_row_level_security_stops_deliveries_instead_of_hiding_bans(app):
     role = f"r{uuid4().hex}"
     app.sql(f"""CREATE ROLE {role} LOGIN; GRANT USAGE ON SCHEMA public TO {role};

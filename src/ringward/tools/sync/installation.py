@@ -58,6 +58,7 @@ _POLLING = f"{_PATH} SET enable_seqscan = off SET enable_bitmapscan = off SET ji
 #   worker LISTEN, which no pooler carries. It returns the newest and the oldest marks in turns, so that a backlog
 #   delays no new change. It leaves out those that wait for a catch-up.
 # - A receipt has the id of a transaction and its time, which is that of its marks. Marks that replace them keep it.
+# - ``wait`` fails if a policy applies to its owner, since a hidden mark would look delivered.
 _FUNCTIONS = f"""
 CREATE OR REPLACE FUNCTION {SCHEMA}.expect(expected text) RETURNS void LANGUAGE plpgsql {_PATH} AS $$
 BEGIN
@@ -97,7 +98,7 @@ CREATE OR REPLACE FUNCTION {SCHEMA}.receipt() RETURNS text LANGUAGE sql {_PATH} 
 $$;
 
 CREATE OR REPLACE FUNCTION {SCHEMA}.wait(receipt text, seconds float8 DEFAULT 5) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER {_POLLING} AS $$
+LANGUAGE plpgsql SECURITY DEFINER {_POLLING} SET row_security = off AS $$
 DECLARE
   deadline float8 := extract(epoch FROM clock_timestamp()) + coalesce(seconds, 5);
   writer xid8;
