@@ -100,3 +100,25 @@ def restricted(engine, stack):
     run(engine, f"CREATE ROLE {(role := f'r{uuid4().hex}')} LOGIN")
     stack.callback((other := sa.create_engine(engine.url.set(username=role))).dispose)
     return other, role
+
+
+def grant_by_default(engine, roles):
+    """Give roles all that is created in ``public`` from now on, as Supabase does."""
+    for kind in ("TABLES", "SEQUENCES", "FUNCTIONS"):
+        run(engine, f"ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON {kind} TO {roles}")
+
+
+def assert_closed(engine):
+    """The engine's role can neither read nor change the outbox."""
+    with engine.connect() as connection:
+        function = connection.scalar(sa.text("SELECT proname FROM pg_proc WHERE proname ~ '^ringward_'"))
+    for statements in (
+        ["TABLE ringward_outbox"],
+        ["DELETE FROM ringward_outbox"],
+        ["TRUNCATE ringward_outbox"],
+        ["INSERT INTO ringward_leases VALUES ('folder:1', '', 1e12)"],
+        ["SELECT setval('ringward_outbox_id_seq', 1)"],
+        ["CREATE TEMP TABLE own ()", f"CREATE TRIGGER own AFTER DELETE ON own EXECUTE FUNCTION {function}()"],
+    ):
+        with pytest.raises(sa.exc.ProgrammingError, match="permission denied"):
+            run(engine, *statements)

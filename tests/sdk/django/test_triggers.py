@@ -6,10 +6,13 @@ from uuid import UUID, uuid4
 import pytest
 
 from tests.sdk.drive import stored
+from tests.sdk.outboxes import assert_closed, engine, grant_by_default, restricted, run, stack
 from tests.sdk.project import Project
 from tests.support.extended import if_extended
 from tests.support.programs import ROOT
 from tests.support.releases import source_of
+
+__all__ = ("engine", "restricted", "stack")
 
 pytestmark = pytest.mark.slow
 each_database = pytest.mark.parametrize("application_uri", ["postgres", *if_extended("sqlite")], indirect=True)
@@ -104,6 +107,26 @@ def test_migrations_install_the_triggers_and_are_recorded(project, ringward_clie
     assert stored(ringward_client) == set()
     project.manage("migrate", "ringward_client", "zero")
     project.manage("migrate", "notes", "zero")
+
+
+@pytest.mark.parametrize("application_uri", ["postgres"], indirect=True)
+@pytest.mark.parametrize("release", [None, *if_extended("0.10.0")])
+def test_migrate_closes_the_outbox_to_default_privileges(project, engine, restricted, ringward_client, release):
+    other, role = restricted
+    grant_by_default(engine, role)
+    if release:
+        project.source = source_of(release)
+        project.manage("migrate")
+        project.source = ROOT
+    assert f"closed to {role}" in project.manage("migrate")
+    run(
+        other,
+        f"INSERT INTO notes_note (owner_id) VALUES ('{ANN}'), ('{ANN}')",
+        f"INSERT INTO notes_user VALUES ('{ANN}')",
+    )
+    assert_closed(other)
+    project.manage("ringward", "deliver", "--once")
+    assert stored(ringward_client) == OWNERS
 
 
 @pytest.mark.extended

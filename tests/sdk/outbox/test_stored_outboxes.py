@@ -5,11 +5,24 @@ import pytest
 from ringward_client import InvalidDeclaration
 from ringward_client.sqlalchemy import Outbox
 from tests.sdk.drive import stored
-from tests.sdk.outboxes import ANN, engine, engine_18, folders, on_sqlite, ringward_schema, run, stack
+from tests.sdk.outboxes import (
+    ANN,
+    assert_closed,
+    engine,
+    engine_18,
+    folders,
+    grant_by_default,
+    on_postgres,
+    on_sqlite,
+    restricted,
+    ringward_schema,
+    run,
+    stack,
+)
 from tests.support.forking import APPLICATION, run_python
 from tests.support.releases import since, source_of
 
-__all__ = ("engine", "engine_18", "ringward_schema", "stack")
+__all__ = ("engine", "engine_18", "restricted", "ringward_schema", "stack")
 
 # Leaves a delivered change, and an undelivered one.
 APPLICATION_CODE = """
@@ -83,6 +96,23 @@ def test_after_a_rollback_0_9_0_delivers_the_marks_that_wait_for_a_stage(engine,
         assert connection.exec_driver_sql("UPDATE ringward_outbox SET due_at = -2").rowcount
     assert stored(ringward_client) == {ANN}
     take_over("0.9.0", engine, code=APPLICATION_CODE.partition("with engine")[0] + "outbox.deliver()")
+    assert stored(ringward_client) == {"folder:1#owner@user:cy"}
+
+
+@on_postgres
+def test_the_outbox_of_0_10_0_is_closed_but_keeps_its_marks_and_grants(engine, take_over, restricted, ringward_client):
+    other, role = restricted
+    run(engine, f"CREATE ROLE worker_{role}", f"ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO worker_{role}")
+    grant_by_default(engine, role)
+    outbox, base = take_over("0.10.0", engine)
+    run(engine, f"GRANT DELETE ON ringward_outbox TO worker_{role}")
+    run(other, "TABLE ringward_outbox")
+    base.metadata.create_all(engine)
+    assert_closed(other)
+    run(engine, f"SET LOCAL ROLE worker_{role}", "DELETE FROM ringward_outbox WHERE id < 0")
+    assert (outbox.deliver(), stored(ringward_client)) == (1, {ANN})
+    run(other, "UPDATE folders SET b = 'cy'")
+    take_over("0.10.0", engine, code=APPLICATION_CODE.partition("with engine")[0] + "outbox.deliver()")  # a rollback
     assert stored(ringward_client) == {"folder:1#owner@user:cy"}
 
 

@@ -8,7 +8,7 @@ The *wanted* rows are the relationships and attributes that the application's ta
 those that Ringward has. A *watch* is a group of columns that a trigger observes; it is unrelated to ``Client.watch``.
 
     storage      tables.py (marks, and the interface that an ORM implements), leases.py,
-                 journal.py (recent deliveries, which a failover may lose)
+                 journal.py (recent deliveries, which a failover may lose), privileges.py (who may change them)
     marking      watches.py (which columns), triggers/
     delivering   delivery.py, findings.py with selections.py (the rows for a mark), resolution.py (marks that name no
                  entity yet), wanted.py (one value for each row), missing_rows.py (deleted rows), remaining_marks.py

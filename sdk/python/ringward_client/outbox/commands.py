@@ -17,6 +17,7 @@ from ..errors import CallFailed, TooLarge, Unavailable
 from ..rows import Difference, held_back_repair
 from .delivery import Delivery
 from .drift import compare_next_page
+from .privileges import close_outbox
 from .reconciliation import MAX_DELETIONS, TooManyDeletions, reconcile
 from .tables import status_of
 from .triggers.installation import audit, install, uninstall, verify_triggers
@@ -158,6 +159,7 @@ def _triggers(delivery: Delivery, command: str, out: Print) -> int:
             return 0
         if command == "install":
             install(database, transaction)
+            close_outbox(transaction)
         found = audit(database, transaction)
     out(found.text or "the triggers are up to date")
     return int(bool(found.unrecorded) or not found.has_outbox)

@@ -200,10 +200,14 @@ def naming_hidden_rows(database: Database) -> Iterator[None]:
         # 42501 is insufficient_privilege.
         if "42501" not in (getattr(cause, "sqlstate", ""), getattr(cause, "pgcode", "")):
             raise
-        raise InvalidDeclaration(
-            f"the outbox must see all rows: {str(cause).splitlines()[0]}; {database.bypass_step} for a role that may"
-            " read the tables and has BYPASSRLS"
-        ) from error
+        reason = str(cause).splitlines()[0]
+        remedy = f"{database.bypass_step} for a role that may read the tables and has BYPASSRLS"
+        if re.search("ringward_(outbox|leases)", reason):
+            remedy = (
+                "GRANT SELECT, INSERT, UPDATE, DELETE ON ringward_outbox, ringward_leases, and USAGE ON SEQUENCE"
+                f" ringward_outbox_id_seq, to the role that delivers, or {remedy}"
+            )
+        raise InvalidDeclaration(f"the outbox must see all rows: {reason}; {remedy}") from error
 
 
 def qualified(entity: str, tenant: str) -> str:

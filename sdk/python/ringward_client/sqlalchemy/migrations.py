@@ -10,6 +10,7 @@ from typing import Any
 from sqlalchemy import Connection, event
 
 from ..metadata import add_tables
+from ..outbox.privileges import close_outbox
 from ..outbox.tables import DIALECTS
 from ..outbox.triggers.installation import MigrationRun, audit, install, uninstall
 from .database import SqlalchemyDatabase, SqlalchemyTransaction, schemas_of
@@ -40,13 +41,14 @@ def run_migrations(context: Any, base: Any, **options: Any) -> None:
 
 
 def after_create_all(connection: Any, base: Any, *, created: Any) -> None:
-    """Install the triggers, in the schemas that the connection uses.
+    """Install the triggers and close the outbox, in the schemas that the connection uses.
 
     Args:
         created: The tables that did not exist before.
     """
     if _is_supported(connection):
         install(_database(connection, base), SqlalchemyTransaction(connection), is_first=_has_outbox(created))
+        close_outbox(SqlalchemyTransaction(connection))
 
 
 def before_drop_all(connection: Any, tables: Any) -> None:

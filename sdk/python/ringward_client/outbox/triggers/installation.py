@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from ...declarations import InvalidDeclaration
+from ..privileges import close_outbox
 from ..tables import Database, Mark, Transaction, add_marks
 from ..watches import ALL, Watch, comparison_marks
 from .postgres import PostgresTriggers
@@ -147,8 +148,9 @@ class MigrationRun:
                 self._renew_midway()
 
     def finish(self) -> None:
-        """Renew all triggers, and make the postponed comparisons due."""
+        """Renew all triggers, close the outbox, and make the postponed comparisons due."""
         _renew(self._database, self._transaction, compares=self._compares, unwatched=self._unwatched)
+        close_outbox(self._transaction)
         if triggers_of(self._transaction).may_change():
             statement = "UPDATE ringward_outbox SET due_at = 0 WHERE entity LIKE ? AND error = ''"
             self._transaction.execute(statement, [f"%/{ALL}:%"])
