@@ -49,12 +49,14 @@ class SourceSettings:
     """The settings of one source by key, with the problems and warnings found while reading it.
 
     Attributes:
+        unknown: The names of the variables that are reported as unknown.
         blank: The places of the settings and sections that the source names without a value, by key.
     """
 
     given: dict[str, RawSetting] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    unknown: list[str] = field(default_factory=list)
     blank: dict[str, str] = field(default_factory=dict)
 
 
@@ -94,6 +96,7 @@ def from_environment(environment: Mapping[str, str]) -> SourceSettings:
                 readings.blank[key_of[suffix]] = name
             elif text.strip() or is_about_authentication:
                 complaint = f"{name}: unknown environment variable{_suggested_variable(prefix, suffix)}"
+                readings.unknown.append(name)
                 is_problem = prefix == ENV_PREFIX or is_about_authentication
                 (readings.problems if is_problem else readings.warnings).append(complaint)
     return readings

@@ -124,7 +124,23 @@ def test_health_follows_the_variables_except_for_the_local_node(attempt):
     assert (result.access.credentials, "RINGWARD_TLS is ignored" in result.stderr) == (None, True)
 
 
-@pytest.mark.parametrize("words", ["data delete doc", "health", "context list", "version"])
+@pytest.mark.parametrize("words", ["data delete doc:1", "data read"])
+@pytest.mark.parametrize(
+    ("variable", "meant"),
+    [("TENANT_ID", "TENANT"), ("DEFAULT_TENANT", "TENANT"), ("ADRESS", "ADDRESS"), ("CONTEX", "CONTEXT")],
+)
+def test_a_command_stops_if_it_would_ignore_a_variable_for_its_target(attempt, words, variable, meant):
+    result = attempt(words, **{variable: "stage"})
+    assert result.exit_code == 2
+    assert f"RINGWARD_{variable} would be ignored; rename it to RINGWARD_{meant}, or choose with" in result.stderr
+
+
+@pytest.mark.parametrize(("tenant", "code"), [("stage", CONNECTED), ("other", 2)])
+def test_a_misnamed_variable_may_repeat_the_real_one(attempt, tenant, code):
+    assert attempt("data delete doc:1", TENANT_ID="stage", TENANT=tenant, TEST="1").exit_code == code
+
+
+@pytest.mark.parametrize("words", ["data delete doc --tenant t2", "tenant list", "health", "context list", "version"])
 def test_an_unknown_variable_is_named_with_the_nearest(attempt, words):
     result = attempt(words, TENANT_ID="stage")
     assert result.stderr == "warning: RINGWARD_TENANT_ID: unknown environment variable; did you mean RINGWARD_TENANT?\n"

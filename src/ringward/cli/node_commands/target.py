@@ -8,7 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from ringward.cli.addresses import is_same_address, url_error_message
 from ringward.cli.node_commands.contexts import UNUSABLE, load_contexts
 from ringward.cli.terminal import give_up, warn
-from ringward.config.sources import TARGET_VARIABLES, TOKEN_VARIABLE
+from ringward.config.sources import ENV_PREFIX, TARGET_VARIABLES, TOKEN_VARIABLE, from_environment
+from ringward.model.suggestions import KEY_CUTOFF, closest_name
 
 _CHOOSING = ("address", "tenant", "context")
 _CREDENTIALS = ("token", "tls_cert", "tls_key")
@@ -44,6 +45,7 @@ def target_options(
     """
     if context:
         return load_contexts().options_of(context)
+    _refuse_misnamed([name for name in _CHOOSING if name not in overridden])
     variables = {name: text for name, text in read_variables().items() if name in _CHOOSING and name not in overridden}
     selected = variables.pop("context", "")
     is_context_dropped = "context" in overridden and "context" in read_variables()
@@ -79,6 +81,24 @@ def target_options(
         # The context has no address, so its credentials are for the default one. Never send them to another node.
         saved = {name: value for name, value in saved.items() if name not in _CREDENTIALS}
     return {**saved, **_checked(variables)}
+
+
+def _refuse_misnamed(names: Sequence[str]) -> None:
+    """End the command if an unknown variable, such as RINGWARD_TENANT_ID, is named like that of one of these options.
+
+    The command would act on another tenant or node than its user expects.
+    """
+    ours = {variable: text for variable, text in os.environ.items() if variable.startswith(ENV_PREFIX)}
+    for variable in from_environment(ours).unknown:
+        suffix = variable.removeprefix(ENV_PREFIX).lower()
+        name = next((name for name in names if name in suffix), closest_name(suffix, names, cutoff=KEY_CUTOFF))
+        real = read_variables().get(name or "")
+        # One node has several addresses, so only a second tenant contradicts the real variable.
+        if name and (real is None or (name == "tenant" and real != ours[variable].strip())):
+            give_up(
+                f"{variable} would be ignored; rename it to {TARGET_VARIABLES[name]}, or choose with --{name}",
+                code=UNUSABLE,
+            )
 
 
 def _checked(variables: dict[str, str]) -> dict[str, str]:
