@@ -71,10 +71,24 @@ async def test_a_repeated_evaluation_sees_a_write(pdp):
 
 
 async def test_items_inherit_or_replace_whole_members(pdp):
-    items = [{}, {"subject": entity("user:carol")}, {"resource": {"id": "record-1"}}, {"action": 7}, {}]
+    items = [{}, {"subject": entity("user:carol")}, {"resource": {"type": "record", "id": "no id"}}, {}]
     defaults = ask(entity("user:carol", role="admin"), "write", ARCHIVED)
     answer = await pdp.ok("evaluations", {**defaults, "evaluations": items})
-    assert decisions(answer) == [(True, None), (False, None), (False, 400), (False, 400), (True, None)]
+    assert decisions(answer) == [(True, None), (False, None), (False, 400), (True, None)]
+
+
+@pytest.mark.parametrize("semantic", ["execute_all", "permit_on_first_permit"])
+async def test_a_malformed_item_fails_the_whole_batch(pdp, semantic):
+    defaults = {"subject": READ["subject"], "action": READ["action"], "options": {"evaluations_semantic": semantic}}
+    whole = {"resource": READ["resource"]}
+    for item, message in [
+        ({}, "resource is missing"),
+        ({"resource": {"id": "record-1"}}, "resource.type is missing"),
+        ({**whole, "action": 7}, "action must be an object"),
+        ({**whole, "contxt": {"hour": 9}}, "the request has no field 'contxt'"),
+    ]:
+        answer = await pdp.post("evaluations", {**defaults, "evaluations": [whole, item]})
+        assert (answer.status, answer.body.startswith(f"evaluations[1]: {message}")) == (400, True), answer.body
 
 
 async def test_semantics_end_the_batch(pdp):
@@ -205,8 +219,6 @@ async def test_only_the_stored_attribute_makes_an_owner(pdp):
     assert await pdp.found("subject", request) == ["u1", "u3"]
 
 
-async def test_a_misspelt_context_fails_its_item_or_the_batch(pdp):
+async def test_a_misspelt_default_context_fails_the_batch(pdp):
     misspelt = {"contxt": {"hour": 9}}
-    answer = await pdp.post("evaluations", {**READ, "evaluations": [{}, misspelt]})
-    assert [item["decision"] for item in answer.body["evaluations"]] == [True, False]
     assert (await pdp.post("evaluations", {**READ, **misspelt, "evaluations": [{}]})).status == 400

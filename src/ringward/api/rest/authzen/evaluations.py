@@ -50,7 +50,7 @@ class EvaluationBatch(NamedTuple):
     """A parsed batch of evaluations.
 
     Attributes:
-        steps: The items in order: one request for neighbours with equal context, or the error of an invalid item.
+        steps: The items in order: one request for neighbours with equal context, or the error of an invalid name or id.
         stops_at: The decision after which no item is evaluated; None to evaluate all.
     """
 
@@ -164,9 +164,9 @@ def _stops_at(request: JsonObject) -> bool | None:
 
 
 def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[Question, Context] | AuthzError]:
-    """Yield the question and context of each item, with the defaults filled in, or its error.
+    """Yield the question and context of each item, with the defaults filled in, or the error of its name or id.
 
-    Items that inherit all their data share one context.
+    Items that inherit all their data share one context. Raises InvalidRequest for a malformed item.
     """
     check_spelling(request, _BATCH_MEMBERS)
     defaults = _members(request)
@@ -185,16 +185,16 @@ def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[
             )
         try:
             check_spelling(own)
-            question = question_of(fields_of(whole))
+            fields = fields_of(whole)
             sources = _sources(whole)
             if sources not in contexts:
                 copies += 1
                 contexts[sources] = context_of(whole)
+            question = question_of(fields)
         except Unanswerable as error:
             yield error.reason
         except InvalidRequest as error:
-            # A new error, since the traceback of the old one would keep the request in memory.
-            yield InvalidRequest(str(error))
+            raise InvalidRequest(f"evaluations[{number}]: {error}") from None
         else:
             yield question, contexts[sources]
 
