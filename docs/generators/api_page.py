@@ -100,12 +100,13 @@ A call of `base.v1` ignores unknown fields, as Permify does, unless that could d
 
 - **Writes refuse unknown fields**, except for some [harmless ones](compatibility.md#rest). They also refuse a
   query string.
-- **Reads refuse any unknown key inside `filter`.** A restriction that you put outside `filter` is ignored, and the
-  read returns unfiltered rows.
+- **Reads of relationships or attributes, and Watch, refuse an unknown field or a query string**, which may be meant
+  as a filter. They accept the same harmless fields as writes.
 - **Checks and lookups refuse any unknown key inside `context`**, such as `tupels` for `tuples`, since a ban could be
   lost. Elsewhere in the request, they refuse an unknown field that could be meant for the context: one that holds an
   object, a list, or a relationship or attribute in text form. They do ignore the fields `metadata`, `entity`,
-  `subject`, `subject_reference`, `scope` and `arguments`, which other checks and lookups have.
+  `subject`, `subject_reference` and `arguments`, which other checks and lookups have.
+- **Every call refuses** a `filter` or a `scope` that it does not have, and a tenant other than that of its path.
 
 Reads, checks and lookups always accept a comment, such as `_comment`, and a key whose value is null or empty.
 

@@ -111,6 +111,13 @@ async def test_subject_sets_and_wildcards(authz):
     assert ("zoe" in subjects, "eve" in subjects, bool(subjects)) == (True, False, True)
 
 
+def test_an_empty_list_of_ids_never_becomes_a_filter():
+    authz = Client("127.0.0.1:1")  # nothing is sent
+    for selection in (Match([], subject="user:ann"), Match(PLAN, subject=[])):
+        with pytest.raises(TypeError, match="got 'list'"):
+            authz.delete(selection)
+
+
 @pytest.mark.parametrize("text", ["*", "", " ", "sales#member", "x#owner@user:eve", "x$level", "a\n", "a until 2030"])
 def test_an_id_cannot_change_the_meaning_of_a_call(text):
     authz = Client("127.0.0.1:1")  # nothing is sent

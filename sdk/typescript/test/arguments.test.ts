@@ -33,7 +33,7 @@ test("an attribute that cannot be stored exactly", async () => {
 
 test("a selection with a missing, empty or misspelt part", async () => {
   const parts = ["entity", "relation", "subject", "attribute"].flatMap((key) =>
-    [undefined, null, ""].map((value) => ({ [key]: value })),
+    [undefined, null, "", []].map((value) => ({ [key]: value })),
   );
   const matches = [...parts, { subjet: "user:a" }, { subject: "user:" }].map((part) => ({
     match: { entity: "doc:1", ...part },

@@ -110,8 +110,8 @@ def assert_every_field_is_there(rpc: MethodDescriptor, message: Any) -> None:
 def test_every_binding_of_the_contract_is_understood() -> None:
     bindings = [Binding.of(rpc) for rpc in RPCS.values()]
     assert len(set(bindings)) == len(RPCS) == 67
-    assert Binding("POST", "/v1/tenants/{tenant_id}/permissions/check", has_body=True) in bindings
-    assert Binding("DELETE", "/v1/tenants/{id}", has_body=False) in bindings
+    assert Binding("POST", "/v1/tenants/{tenant_id}/permissions/check") in bindings
+    assert Binding("DELETE", "/v1/tenants/{id}") in bindings
 
 
 ODD_RULES: list[dict[str, Any]] = [

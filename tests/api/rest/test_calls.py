@@ -62,7 +62,7 @@ class Doorman(AdmissionControl):
 # --- requests ---
 
 
-async def test_the_path_overrules_the_body() -> None:
+async def test_the_path_names_the_tenant() -> None:
     seen: list[str] = []
 
     async def remember(request: pb.PermissionCheckRequest) -> pb.PermissionCheckResponse:
@@ -70,7 +70,7 @@ async def test_the_path_overrules_the_body() -> None:
         return pb.PermissionCheckResponse()
 
     async with served(check_by(remember)) as rest:
-        await rest.post(CHECK, {**CAN, "tenant_id": "other"})
+        await rest.post(CHECK, {**CAN, "tenant_id": "t1"})
         await rest.post("/v1/tenants/a%40b/permissions/check", CAN)
     assert seen == ["t1", "a@b"]
 

@@ -45,7 +45,8 @@ async def rest(tmp_path):
 
 def parse(call, body, query=""):
     rpc = RPCS.get(f"/ringward.v1.{call}") or RPCS[f"/base.v1.{call}"]
-    return parse_request(rpc, (), json.dumps(body).encode(), query=query.encode())
+    path = [("tenant_id", "t1")] if "tenant_id" in rpc.request_type.DESCRIPTOR.fields_by_name else []
+    return parse_request(rpc, path, json.dumps(body).encode(), query=query.encode())
 
 
 def ignored(logs):
@@ -91,14 +92,98 @@ def test_a_write_of_base_v1_refuses_a_query_string(call):
 @pytest.mark.parametrize(
     ("call", "body", "extra", "query"),
     [
-        ("Data/ReadRelationships", {"filter": ROOMS}, {"id_prefix": "n", "relation": "guest"}, "id_prefix=n"),
-        ("Watch/Watch", {}, {"entity_type": "room", "options": {"a": 1}}, ""),
-        ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": ""}, "colour": "red"}, ""),
+        ("Data/ReadAttributes", {"metadata": {}}, {"metadata": {"depth": 5, "schema_version": "x"}, "pageSize": 1}, ""),
+        ("Watch/Watch", {}, {"metadata": {"depth": 5}, "filter": {"entity": {"type": "", "ids": []}}}, ""),
+        ("Permission/Check", CHECK, {"scope": {}, "attempt": 2, "tenantId": "t1"}, "trace=1"),
+        ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "colour": ""}, "colour": None}, ""),
         ("Data/ReadRelationships", {"filter": ROOMS}, {"filter": {**ROOMS, "//": "x", "a": {"b": None}}}, ""),
     ],
 )
 def test_base_v1_drops_harmless_extras(call, body, extra, query):
     assert parse(call, body | extra, query) == parse(call, body)
+
+
+@pytest.mark.parametrize(
+    ("call", "body", "query", "name"),
+    [
+        ("Data/ReadRelationships", {"filter": ROOMS, "relation": "guest"}, "", "relation"),
+        ("Data/ReadRelationships", {"filter": {}, "tuple_filter": ROOMS}, "", "tuple_filter.entity.type"),
+        ("Data/ReadRelationships", {"filter": {}, "metadata": {"id_prefix": "n"}}, "", "metadata.id_prefix"),
+        ("Data/ReadAttributes", {"filter": ROOMS}, "id=lab", "id"),
+        ("Watch/Watch", {"entity_type": "room"}, "", "entity_type"),
+        ("Watch/Watch", {}, "entity_type=room", "entity_type"),
+        ("Permission/LookupSubject", {"scope": {"person": {"data": ["kim"]}}}, "", "scope.person.data"),
+        ("Permission/LookupEntity", {"filter": "north-"}, "", "filter"),
+        ("Permission/LookupEntity", {}, "trace=1&scope=room:lab", "scope"),
+        ("Tenancy/List", {"filter": {"name": "trial"}}, "", "filter.name"),
+    ],
+)
+def test_base_v1_refuses_a_filter_or_a_scope_that_it_would_ignore(call, body, query, name):
+    with pytest.raises(InvalidRequest, match=f"has (no field )?'{name}'"):
+        parse(call, body, query)
+
+
+NO_ROOMS, NO_PEOPLE = {"type": "room", "ids": []}, {"type": "person", "ids": []}
+LEFT_OUT = {"type": "", "ids": []}
+
+
+def deletes_with(kind, where):
+    yield "Data/Delete", {"tuple_filter": {}, "attribute_filter": {}, kind: where}
+    if kind == "tuple_filter":
+        yield "Data/DeleteRelationships", {"filter": where}
+    for call in ("Changes/Delete", "Restrictions/PlanDelete", "Preview/PreviewDelete"):
+        yield call, {"filters": [{"tuple": GUEST}, {kind: where}]}
+
+
+@pytest.mark.parametrize(
+    ("kind", "where", "name"),
+    [
+        ("tuple_filter", {"entity": NO_ROOMS}, "entity.ids"),
+        ("tuple_filter", {"entity": {"type": "room", "ids": None}, "relation": "guest"}, "entity.ids"),
+        ("tuple_filter", {"entity": NO_ROOMS, "subject": {"type": "person"}}, "entity.ids"),
+        ("tuple_filter", {"entity": LEFT_OUT, "subject": NO_PEOPLE}, "subject.ids"),
+        ("attribute_filter", {"entity": NO_ROOMS, "attributes": ["open"]}, "entity.ids"),
+        ("attribute_filter", {**ROOMS, "attributes": []}, "attributes"),
+    ],
+)
+def test_a_delete_of_an_empty_list_is_refused(kind, where, name):
+    for call, body in deletes_with(kind, where):
+        with pytest.raises(InvalidRequest, match=rf"filter\.{name} is empty"):
+            parse(call, body)
+
+
+@pytest.mark.parametrize(
+    ("kind", "where"),
+    [
+        ("tuple_filter", ROOMS),
+        ("tuple_filter", {**ROOMS, "relation": "guest", "subject": LEFT_OUT}),
+        ("tuple_filter", {"entity": NO_ROOMS, "subject": {"type": "person", "ids": ["kim"]}}),
+        ("tuple_filter", {"entity": LAB_IDS, "subject": NO_PEOPLE}),
+        ("tuple_filter", {"entity": None, "subject": {"type": "person"}}),
+        ("attribute_filter", {"entity": LEFT_OUT, "attributes": []}),
+        ("attribute_filter", {"entity": LAB_IDS, "attributes": []}),
+    ],
+)
+def test_an_empty_list_leaves_a_part_of_a_delete_out(kind, where):
+    for call, body in deletes_with(kind, where):
+        assert parse(call, body).tenant_id == "t1"
+
+
+async def test_a_node_deletes_nothing_for_an_empty_list_or_another_tenant(rest):
+    await rest.post("/v1/tenants/create", {"id": "t2", "name": "t2"})
+    for method, path, body in [
+        ("POST", T1 + "data/delete", {"tuple_filter": {"entity": NO_ROOMS}, "attribute_filter": {}}),
+        ("POST", T1 + "changes/delete", {"filters": [{"tuple_filter": {"entity": NO_ROOMS}}]}),
+        ("POST", T1 + "changes/apply", {"deletes": [{"tuple_filter": {"entity": NO_ROOMS}}]}),
+        ("POST", T1 + "data/delete", REVOCATION | {"tenant_id": "t2"}),
+        ("POST", T1 + "data/delete", REVOCATION | {"tenantId": "t2"}),
+        ("POST", T1 + "changes/delete", {"filters": [{"tuple": GUEST}], "tenant_id": "t2"}),
+        ("POST", T1 + "permissions/check", CHECK | {"tenant_id": "t2"}),
+        ("POST", T1 + "permissions/check", CHECK | {"metadata": {"depth": 5, "tenant_id": "t2"}}),
+        ("DELETE", "/v1/tenants/t1", {"id": "t2"}),
+    ]:
+        assert (await rest.call(method, path, json=body)).status == 400, body
+    assert (await rest.post(T1 + "permissions/check", CHECK | {"tenant_id": "t1"})).body["can"].endswith("ALLOWED")
 
 
 REVOCATION = {"tuple_filter": {"entity": LAB_IDS}, "attribute_filter": {}}
@@ -232,23 +317,20 @@ async def test_permifys_reads_refuse_an_unknown_key_in_their_filter(rest, path):
 
 
 async def test_a_node_answers_and_logs_each_ignored_part_once(rest):
-    lookup = {**CHECK, "entity_type": "room", "entity": None}
     calls = [
         (T1 + "permissions/check", CHECK, {"ringward-reason": "false", "x-request-id": "1", "x-other": "1"}, None),
         (T1 + "permissions/check", {**CHECK, "snap_token": "x"}, {}, "the field snap_token"),
-        (T1 + "permissions/check", {**CHECK, "tenant_id": "t2"}, {}, "the field tenant_id"),
         (T1 + "permissions/check?depth=9", CHECK, {}, "the query parameter depth"),
         (T1 + "permissions/check", CHECK, {"Ringward-Tenant": "t2"}, "the header ringward-tenant"),
         (T1 + "permissions/check", CHECK, {"ringward-reason": "1"}, "the value of the header ringward-reason"),
         (T1 + "permissions/check", CHECK, {"x-request-id": "x" * 999}, "the value of the header x-request-id"),
-        (T1 + "permissions/lookup-entity", {**lookup, "scope": {"rom": {"data": ["a"]}}}, {}, "the scope rom"),
         (
             T1 + "permissions/expand",
             {"metadata": {}, "entity": LAB, "permission": "guest", "arguments": [{}]},
             {},
             "the field arguments",
         ),
-        (T1 + "data/relationships/read", {"metadata": {}, "filter": {}, "limit": 1}, {}, "the field limit"),
+        (T1 + "data/relationships/read", {"metadata": {}, "filter": {}, "pageSize": 1}, {}, "the field pageSize"),
         (T1 + "schemas/list?page_size=1", {}, {}, "the query parameter page_size"),
         ("/access/v1/evaluation", EVALUATION, {}, None),
         ("/access/v1/evaluation", {**EVALUATION, "evaluations": [{}]}, {}, "the member evaluations"),

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, suppress
 import aiohttp
 import grpc
 import pytest
+from google.protobuf.json_format import MessageToJson
 from grpc import StatusCode
 
 from ringward.api.rest.authzen.discovery import discovery_routes
@@ -102,7 +103,7 @@ class Served:
         async with self.http.request(
             binding.method,
             self.node.rest_url + path,
-            data=to_json(request) if binding.has_body else None,
+            data=MessageToJson(request, preserving_proto_field_name=True),
             headers={"authorization": f"Bearer {key}", **dict(headers)},
         ) as response:
             known = {200: StatusCode.OK, 401: StatusCode.UNAUTHENTICATED, 403: StatusCode.PERMISSION_DENIED}
@@ -263,7 +264,7 @@ async def test_every_authzen_endpoint_needs_its_role_and_its_tenant(tmp_path, mo
         assert {await status_of(path, "only-admin") for path in AUTHZEN_PATHS} == {403}
 
 
-async def test_the_tenant_in_the_path_counts_and_not_the_one_in_the_body(tmp_path):
+async def test_the_tenant_in_the_body_does_not_open_the_one_in_the_path(tmp_path):
     async with serving(tmp_path) as served:
         for path in ("permissions/check", "permissions/subject-permission"):
             body = to_json(check_request("doc:1#view@user:ann", tenant="t2"))
@@ -271,7 +272,7 @@ async def test_the_tenant_in_the_path_counts_and_not_the_one_in_the_body(tmp_pat
             async with served.http.post(
                 f"{served.node.rest_url}/v1/tenants/t1/{path}", data=body, headers=headers
             ) as r:
-                assert r.status == 403
+                assert (r.status, "the body names the tenant 't2'" in await r.text()) == (400, True)
 
 
 @EVERY_WAY

@@ -41,11 +41,18 @@ WRITES: list[tuple[Any, ...]] = [
     ("POST", "a@b/data/write", {"metadata": {"depth": 3}}, {"tuple": [ROW]}, {"attributes": [{"entity": ANN}]}),
     ("POST", "a@b/relationships/write", {"metadata": {}, "tuples": [ROW]}, {"tuples": []}),
     ("POST", "a@b/data/delete", {"tuple_filter": USERS, "attribute_filter": {}}, {"tuple_filter": {}}),
-    ("POST", "a@b/relationships/delete", {"filter": USERS}, {"filter": {}}, {"filter": {"entity": ANN}}),
+    (
+        "POST",
+        "a@b/relationships/delete",
+        {"filter": USERS},
+        {"filter": {}},
+        {"filter": {"entity": {"type": "user", "ids": []}}},
+        {"filter": {"entity": ANN}},
+    ),
     ("POST", "a@b/bundle/write", {"bundles": bundles("1{{/* a */}}")}, {"bundles": bundles("{{.a | html}}")}),
     ("POST", "a@b/data/run-bundle", {"name": "b"}, {"args": {"a": "1"}}),
     ("POST", "a@b/bundle/delete", {"name": "b"}, {"names": ["b"]}),
-    ("DELETE", "a@b", {"colour": "red"}),
+    ("DELETE", "a@b", {}, {"id": "other"}),
 ]
 
 

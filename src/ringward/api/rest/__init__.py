@@ -8,6 +8,7 @@ Starlette serves only the routes that are not API calls.
     web pages      origins.py refuses the requests of other sites' pages, and has the CORS headers
     JSON           json_form.py, with the fast paths json_reader.py and json_printer.py
     unknown input  field_policy.py refuses or logs it; field_names.py finds it
+    empty lists    empty_lists.py refuses those that would make a delete match everything
     other routes   console/, health.py, description.py
 
 Start at host.py.

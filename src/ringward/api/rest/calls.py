@@ -17,12 +17,12 @@ from google.protobuf.message import Message
 from grpc import StatusCode
 
 from ringward.api.errors import code_of
-from ringward.api.ignored_input import warn_ignored
 from ringward.api.limits.admission import AdmissionControl, CallOrigin
 from ringward.api.limits.request_memory import Reservation
 from ringward.api.limits.send_budget import LargeResponse
 from ringward.api.limits.time_limits import TimeLimits
 from ringward.api.observation.observation import EdgeTransport, Observation
+from ringward.api.rest.empty_lists import refuse_empty_lists
 from ringward.api.rest.exchange import ErrorResponse, Exchange, PathFields
 from ringward.api.rest.field_policy import FieldPolicy, warn_of_head
 from ringward.api.rest.json_form import from_json, to_json
@@ -67,15 +67,12 @@ class HttpCall(ABC):
 class UnaryCall(HttpCall):
     """An RPC with one response."""
 
-    def __init__(
-        self, endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
-    ) -> None:
+    def __init__(self, endpoint: UnaryEndpoint, context: HttpCallContext, observation: Observation) -> None:
         super().__init__(endpoint.rpc.name, context, observation)
         self._endpoint = endpoint
-        self._binding = binding
 
     async def _answer(self, exchange: Exchange) -> bytes:
-        async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
+        async with self._context.opened(exchange, self._endpoint.rpc) as request:
             response = await self._endpoint.answer(request)
             return await converted_off_loop(to_json, response, size_bytes=response.ByteSize())
 
@@ -87,11 +84,8 @@ class StreamCall:
 
     """
 
-    def __init__(
-        self, endpoint: StreamEndpoint, binding: Binding, context: HttpCallContext, observation: Observation
-    ) -> None:
+    def __init__(self, endpoint: StreamEndpoint, context: HttpCallContext, observation: Observation) -> None:
         self._endpoint = endpoint
-        self._binding = binding
         self._context = context
         self._observed = observation.of(EdgeTransport.HTTP, endpoint.rpc.name)
 
@@ -111,7 +105,7 @@ class StreamCall:
             exchange.end()
 
     async def _answer(self, exchange: Exchange) -> None:
-        async with self._context.opened(exchange, self._endpoint.rpc, self._binding) as request:
+        async with self._context.opened(exchange, self._endpoint.rpc) as request:
             await self._endpoint.send_all(request, _Lines(exchange, self._context.long_lines))
 
 
@@ -145,15 +139,13 @@ class HttpCallContext:
     max_message_bytes: int
     long_lines: LongLines
 
-    def opened(self, exchange: Exchange, rpc: Rpc, binding: Binding) -> AbstractAsyncContextManager[Message]:
+    def opened(self, exchange: Exchange, rpc: Rpc) -> AbstractAsyncContextManager[Message]:
         """Return the ``admitted`` context for the request of an RPC."""
         parse = partial(parse_request, rpc, exchange.path_fields, query=exchange.request.query)
-        return self.admitted(exchange, rpc.name, parse, has_body=binding.has_body)
+        return self.admitted(exchange, rpc.name, parse)
 
     @asynccontextmanager
-    async def admitted[T](
-        self, exchange: Exchange, name: str, parse: Callable[[bytes], T], *, has_body: bool = True
-    ) -> AsyncIterator[T]:
+    async def admitted[T](self, exchange: Exchange, name: str, parse: Callable[[bytes], T]) -> AsyncIterator[T]:
         """Admit a call, read and parse its body, and yield the request; the call lasts as long as the block.
 
         Raises the errors of admission before the body is read; InvalidRequest or LimitExceeded for a body or a header
@@ -162,14 +154,12 @@ class HttpCallContext:
         call = CallOrigin(name, exchange.request.header("authorization"), exchange.tenant, exchange.timeout_s())
         async with self.limits.limited(call.left_s) as limit, self.admission.admitted(call):
             with Reservation(self.admission.memory) as reservation:
-                body = await exchange.read_body(self.max_message_bytes, reservation) if has_body else b""
+                body = await exchange.read_body(self.max_message_bytes, reservation)
                 await reservation.wait_to_parse()
                 request = await converted_off_loop(parse, body, size_bytes=len(body))
                 # Free the body now: this frame lives as long as the call, which may be a stream.
                 del body
                 warn_of_head(name, exchange.request)
-                if not has_body and exchange.request.declared_bytes > len("{}"):
-                    warn_ignored(name, "the body", "this call reads only its path")
                 # A disconnect before this point found no callback to call.
                 if exchange.request.is_disconnected:
                     raise ClientLeft("before it was answered")
@@ -181,17 +171,17 @@ class HttpCallContext:
 
 
 def parse_request(rpc: Rpc, fields: PathFields, body: bytes, *, query: bytes = b"") -> Message:
-    """Parse a JSON body into a request, and overwrite its fields with those of the path.
+    """Parse a JSON body into a request, and add the fields of the path.
 
-    Raises InvalidRequest.
+    Raises InvalidRequest, also if the body names another tenant than the path.
     """
     policy = FieldPolicy(rpc.descriptor.input_type, rpc.name, writes=rpc.writes)
     request = from_json(body, rpc.request_type, policy)
     policy.check_request(request, query)
-    for name, value in fields:
-        if getattr(request, name) not in ("", value):
-            warn_ignored(rpc.name, "the field", "the path names another tenant, which is used", name=name)
-        setattr(request, name, value)
+    refuse_empty_lists(rpc.descriptor.input_type, body)
+    for name, tenant in fields:
+        policy.check_tenant(tenant, in_body=getattr(request, name))
+        setattr(request, name, tenant)
     return request
 
 
@@ -210,12 +200,10 @@ class Binding(NamedTuple):
 
     Attributes:
         path: A template like ``/v1/tenants/{tenant_id}/watch``, with fields of the request in braces.
-        has_body: Whether the body is the request, which the fields in the path override. Otherwise only those are set.
     """
 
     method: str
     path: str
-    has_body: bool
 
     @classmethod
     def of(cls, rpc: MethodDescriptor) -> Binding:
@@ -228,4 +216,4 @@ class Binding(NamedTuple):
         path = getattr(rule, method) if method else ""
         if not _PLAIN_PATH.fullmatch(path) or rule.body not in {"", "*"} or rule.additional_bindings:
             raise NotImplementedError(f"{rpc.full_name}: binding {rule}")
-        return cls(method.upper(), path, rule.body == "*")
+        return cls(method.upper(), path)

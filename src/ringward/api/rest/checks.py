@@ -15,7 +15,7 @@ from ringward.api.limits.request_memory import SMALL_REQUEST_BYTES
 from ringward.api.limits.time_limits import timed_out
 from ringward.api.observation.observation import EdgeTransport, Observation, RecordedCall
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
-from ringward.api.rest.calls import Binding, HttpCall, HttpCallContext, UnaryCall, parse_request
+from ringward.api.rest.calls import HttpCall, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.exchange import Exchange, PathFields
 from ringward.api.rest.field_policy import warn_of_head
 from ringward.api.rest.json_form import to_json
@@ -55,7 +55,7 @@ class RestChecks:
         self._cache = RequestCache(parse)
 
     @staticmethod
-    def of(endpoint: UnaryEndpoint, binding: Binding, context: HttpCallContext, observation: Observation) -> RestChecks:
+    def of(endpoint: UnaryEndpoint, context: HttpCallContext, observation: Observation) -> RestChecks:
         """Return the handler for the endpoint of a check."""
         rpc = endpoint.rpc.name
         handler = endpoint.handler
@@ -70,7 +70,7 @@ class RestChecks:
             context,
             parse=parse,
             json_of=lru_cache(_RESPONSES_REMEMBERED)(lambda raw: to_json(handler.response_type.FromString(raw))),
-            in_task=UnaryCall(endpoint, binding, context, observation),
+            in_task=UnaryCall(endpoint, context, observation),
         )
 
     def __call__(self, exchange: Exchange) -> Coroutine[Any, Any, None] | None:

@@ -8,7 +8,9 @@ Permify drops unknown fields, and its clients rely on that. So ``base.v1`` drops
    would store 0. It refuses a query string, such as ``?dry_run``, and a delete also a filter in camel case.
 2. A context refuses every unknown value: without a ban in ``context.tuple``, a check would allow too much. The rest of
    a request that can have a context refuses those that could be a misplaced or misnamed part of it.
-3. A read of tuples or attributes refuses every unknown value inside ``filter``.
+3. A read of tuples or attributes, and a watch, refuse every unknown value that is not harmless, and a query string: it
+   may be a filter, without which they would return too much.
+4. Every call refuses a ``filter`` or a ``scope`` that it does not have, and a tenant other than that of its path.
 """
 
 from __future__ import annotations
@@ -44,6 +46,9 @@ _READ_OPTIONS = ("snap_token", "snapToken", "depth")
 _SCHEMA_VERSION = ("schema_version", "schemaVersion")
 # Applications reuse parts of one question for another, which may not have them.
 _PARTS_OF_QUESTIONS = frozenset(("metadata", "entity", "subject", "subject_reference", "scope", "arguments"))
+_RESTRICTIONS = ("filter", "scope")
+_TENANT = ("tenant_id", "tenantId")
+_READS_OF_ROWS = ("/base.v1.Data/Read", "/base.v1.Watch/")
 _FACT_IN_TEXT_FORM = re.compile(r"\w+:[^#$]+[#$]\w+[@|]")
 
 _is_comment = re.compile(r"comments?|(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNORECASE).fullmatch
@@ -85,12 +90,27 @@ class FieldPolicy:
 
     def check_request(self, request: Message, query: bytes) -> None:
         """Judge the query string and the filters of a request that was read, and log its dropped fields."""
-        if query and (self._is_own_call or self._writes):
-            name = query.decode("latin-1").partition("&")[0].partition("=")[0][:_MAX_PATH_LENGTH]
-            raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body")
+        if query:
+            self._check_query(query)
         if self.dropped:
             self._check_filters(request)
             self._log_dropped()
+
+    def check_tenant(self, in_path: str, *, in_body: str) -> None:
+        """Judge the tenant of a request that was read, and those in its dropped fields."""
+        for named in (in_body, *(field.value for field in self.dropped if field.name in _TENANT)):
+            if named not in (in_path, *_BLANKS):
+                raise InvalidRequest(
+                    f"the body names the tenant {str(named)[:_MAX_PATH_LENGTH]!r}, and the path"
+                    f" {in_path[:_MAX_PATH_LENGTH]!r}; name the tenant only in the path"
+                )
+
+    def _check_query(self, query: bytes) -> None:
+        is_strict = self._is_own_call or self._writes or self._rpc.startswith(_READS_OF_ROWS)
+        for part in query.decode("latin-1").split("&"):
+            name = part.partition("=")[0][:_MAX_PATH_LENGTH]
+            if is_strict or name in _RESTRICTIONS:
+                raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body")
 
     @property
     def _is_own_call(self) -> bool:
@@ -109,7 +129,7 @@ class FieldPolicy:
         return isinstance(field.value, dict | list) and any(_paths_of_values(field.path, field.value))
 
     def _is_harmless(self, field: DroppedField) -> bool:
-        """Return whether the RPC is one of Permify's, and writes the same without this unknown field.
+        """Return whether the RPC is one of Permify's, and does the same without this unknown field.
 
         Applications send the same metadata with every call. Harmless are the metadata of other calls, comments, and
         fields without a value.
@@ -126,7 +146,7 @@ class FieldPolicy:
             return True
         if name in _SCHEMA_VERSION:
             # A write that has metadata takes its version there, so this one is misplaced.
-            return value in _BLANKS or "metadata" not in self._type.fields_by_name
+            return value in _BLANKS or not self._writes or "metadata" not in self._type.fields_by_name
         # A delete that loses "id": "" would delete the rows of all ids.
         may_restrict = "/Delete" in self._rpc and path.partition(".")[0] != "metadata"
         return value in _BLANKS and not may_restrict
@@ -144,9 +164,16 @@ class FieldPolicy:
             # The request is valid, so the call would report success without the revocation.
             for field in self.dropped:
                 _check_camel_case(field, request)
-        elif self._rpc.startswith("/base.v1.Data/Read"):
-            for field in self.dropped:
-                _check_key_in_filter(field, request)
+        for field in self.dropped:
+            if self._may_be_filter(field):
+                _refuse_values(field, request)
+
+    def _may_be_filter(self, field: DroppedField) -> bool:
+        if not self._rpc.startswith(_READS_OF_ROWS):
+            return field.name in _RESTRICTIONS
+        if field.path.startswith("filter."):
+            return True
+        return not (field.name in accepted_names(field.message) or self._is_harmless(field))
 
     def _log_dropped(self) -> None:
         with_values = (field for field in self.dropped if not _is_empty(field.value))
@@ -188,8 +215,8 @@ def _check_camel_case(field: DroppedField, request: Message) -> None:
         raise InvalidRequest(f"{request.DESCRIPTOR.name} has no field {path!r}; did you mean {meant.name!r}?")
 
 
-def _check_key_in_filter(field: DroppedField, request: Message) -> None:
-    if field.path.startswith("filter.") and (path := next(_paths_of_values(field.path, field.value), "")):
+def _refuse_values(field: DroppedField, request: Message) -> None:
+    if path := next(_paths_of_values(field.path, field.value), ""):
         hint = _suggestion(field.name, field.message) or "; the API reference lists the fields of each call"
         raise InvalidRequest(
             f"{request.DESCRIPTOR.name} has no field {path[:_MAX_PATH_LENGTH]!r}, so it cannot filter by it{hint}"

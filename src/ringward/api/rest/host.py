@@ -136,11 +136,11 @@ class _HttpRouter:
             binding = Binding.of(endpoint.rpc.descriptor)
             handler: _RpcHandler
             if isinstance(endpoint, StreamEndpoint):
-                handler = StreamCall(endpoint, binding, context, api.observation)
+                handler = StreamCall(endpoint, context, api.observation)
             elif isinstance(endpoint.handler, CheckHandler):
-                handler = RestChecks.of(endpoint, binding, context, api.observation)
+                handler = RestChecks.of(endpoint, context, api.observation)
             else:
-                handler = UnaryCall(endpoint, binding, context, api.observation)
+                handler = UnaryCall(endpoint, context, api.observation)
             self._routes.append(_RpcRoute(binding.method, compile_path(binding.path)[0], handler))
         for path, handler in authzen_handlers(api, context).items():
             for template in (path, "/{tenant}" + path):

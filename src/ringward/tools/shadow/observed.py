@@ -60,11 +60,10 @@ class ObservedCall(NamedTuple):
 
 
 class WriteRoute(NamedTuple):
-    """The write that a path names, and where its request is."""
+    """The write that a path names, and the fields in that path."""
 
     rpc: Rpc
     path_fields: PathFields = ()
-    has_body: bool = True
 
 
 class ComparisonQueue:
@@ -124,5 +123,5 @@ def write_route(path: str, method: str) -> WriteRoute | None:
     for name, binding in _BINDINGS.items():
         found = _PATTERNS[name].match(path)
         if found and binding.method == method:
-            return WriteRoute(_WRITES[name], tuple(found.groupdict().items()), binding.has_body)
+            return WriteRoute(_WRITES[name], tuple(found.groupdict().items()))
     return None

@@ -89,10 +89,9 @@ def _request_of(call: ObservedCall, route: WriteRoute) -> Message:
     if call.is_grpc:  # both services have the same limit on the size of a message
         (request,) = messages_in(call.request, route.rpc.request_type)
         return request
-    body = call.request if route.has_body else b""
-    if len(body) > _DEFAULTS.max_message_bytes:
+    if len(call.request) > _DEFAULTS.max_message_bytes:
         raise body_too_large(_DEFAULTS.max_message_bytes)
-    return parse_request(route.rpc, route.path_fields, body)
+    return parse_request(route.rpc, route.path_fields, call.request)
 
 
 def _check_request(request: Message) -> None:
