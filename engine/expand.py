@@ -11,7 +11,7 @@ from functools import partial
 
 from ringward.engine.overlay import Overlay, overlay_of
 from ringward.model.attributes import AttributeKind, AttributeValue, EntityAttribute
-from ringward.model.errors import LimitExceeded
+from ringward.model.errors import DepthExhausted, ErrorCode, LimitExceeded
 from ringward.model.expand import Branch, Combination, ExpandRequest, Expansion, Subjects, Value, Values
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
@@ -35,9 +35,6 @@ from ringward.storage.reads import EntityRead, Facts, GraphReader, Wanted
 MAX_LEVELS = 40
 """Protobuf reads messages up to 100 deep, and a level of the tree takes two."""
 
-MAX_NODES = 100_000
-"""Nodes of one tree. A group is repeated wherever it occurs, so a tree can be larger than the data."""
-
 NODES_PER_SLICE = 100
 """Nodes added, in a few milliseconds, before other tasks run."""
 
@@ -55,11 +52,19 @@ Place = tuple[str, str, str]  # entity type, entity id, predicate
 Read = Callable[[Sequence[EntityRead]], Awaitable[Sequence[Facts]]]
 
 
-async def expand(reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot, request: ExpandRequest) -> Expansion:
+async def expand(
+    reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot, request: ExpandRequest, *, max_size: int = 0
+) -> Expansion:
     """Return the tree of a permission, relation or attribute of an entity; for the name of a rule, an empty leaf.
 
-    Raises NotFound for an unknown type or name, LimitExceeded for a tree too deep or too large, and what the reader
-    raises.
+    Args:
+        max_size: The limit on the predicates and rules that are visited, plus the subjects in leaves; 0 for none. A
+            group is repeated wherever it occurs, so a tree can be larger than the data.
+
+    Raises:
+        NotFound: For an unknown type or name.
+        DepthExhausted: For a tree that is deeper than the request allows.
+        LimitExceeded: For a tree that is too large, or too deep for a message.
     """
     entity = request.entity
     permission = request.permission
@@ -67,29 +72,40 @@ async def expand(reader: GraphReader, schema: CompiledSchema, snapshot: Snapshot
         if permission in schema.rules:
             return Expansion(entity, permission, Values({}))
         raise schema.unknown_member(entity.type, permission)
-    expander = _Expander(schema, partial(reader.read, request.tenant, snapshot), overlay_of(request.context, schema))
+    expander = _Expander(
+        schema,
+        partial(reader.read, request.tenant, snapshot),
+        overlay_of(request.context, schema),
+        max_depth=request.depth,
+        max_size=max_size,
+    )
     return await expander.expand_place((*entity, permission), path=(), depth=0)
 
 
 class _Expander:
-    def __init__(self, schema: CompiledSchema, read: Read, overlay: Overlay) -> None:
+    def __init__(self, schema: CompiledSchema, read: Read, overlay: Overlay, *, max_depth: int, max_size: int) -> None:
+        self._max_depth = max_depth
+        self._max_size = max_size
         self._schema = schema
         self._read = read
         self._overlay = overlay
         self._wanted: dict[str, Wanted] = {}
         self._facts: dict[EntityRef, Facts] = {}
         self._nodes = 0
+        self._size = 0
 
     async def expand_place(self, place: Place, *, path: tuple[Place, ...], depth: int) -> Expansion:
         """Return the tree of a predicate; an empty leaf if it does not exist, or occurs on its own path."""
         entity = EntityRef(*place[:2])
         name = place[2]
         self._count(depth)
+        self._grow(1)
         if self._nodes % NODES_PER_SLICE == 0:
             await give_way()
         definition = self._schema.entities.get(entity.type)
         if definition is None or place in path or not definition.has_member(name):
             return Expansion(entity, name, Subjects(()))
+        self._descend(path)
         facts = await self._facts_of(entity, definition)
         if name in definition.permissions:
             return await self._rewrite(definition.permissions[name], place, facts, path=(*path, place), depth=depth)
@@ -122,9 +138,12 @@ class _Expander:
             case SubjectArrow():
                 # A condition like a rule, but there is no subject whose values could be shown.
                 self._count(depth)
+                self._grow(1)
                 return Expansion(entity, text_of(rewrite), Values({}))
             case RuleCall(rule, arguments):
                 self._count(depth)
+                self._grow(1)
+                self._descend(path)
                 values = {name: self._argument(entity, name, facts) for name in arguments}
                 return Expansion(entity, rule, Values(values), arguments)
 
@@ -136,6 +155,7 @@ class _Expander:
         entity = EntityRef(*place[:2])
         relation = place[2]
         subjects = self._subjects(place, facts)
+        self._grow(len(subjects))
         usersets = [subject for subject in subjects if subject.relation]
         direct = [subject for subject in subjects if not subject.relation]
         leaf = Expansion(entity, relation, Subjects((*direct, *usersets)))
@@ -174,5 +194,16 @@ class _Expander:
         self._nodes += 1
         if depth > MAX_LEVELS:
             raise LimitExceeded(f"the tree is more than {MAX_LEVELS} levels deep; {_ADVICE}")
-        if self._nodes > MAX_NODES:
-            raise LimitExceeded(f"the tree has more than {MAX_NODES} nodes; {_ADVICE}")
+
+    def _grow(self, by: int) -> None:
+        self._size += by
+        if 0 < self._max_size < self._size:
+            raise LimitExceeded(
+                f"the tree has more than {self._max_size} nodes and subjects; raise"
+                f" service.permission.max_expand_tree_size, or {_ADVICE}",
+                ErrorCode.MAX_EXPAND_TREE_SIZE_EXCEEDED,
+            )
+
+    def _descend(self, path: tuple[Place, ...]) -> None:
+        if 0 < self._max_depth < len(path):
+            raise DepthExhausted(f"the tree needs a depth of more than {self._max_depth}; raise metadata.depth")

@@ -42,6 +42,7 @@ from ringward.engine.decisions import Decision
 from ringward.model.check import NO_CONTEXT, CheckRequest, PermissionsRequest, Question
 from ringward.model.current_call import EXACT, StalenessBound, current_call
 from ringward.model.errors import REQUEST_ERRORS, Unavailable
+from ringward.model.lookup import TraversalLimits
 from ringward.model.turns import as_check, give_way
 from ringward.telemetry.spans import current_span, set_attribute
 
@@ -85,12 +86,13 @@ class Invoker:
         flights: Flights,
         evaluator: Evaluator,
         bound: StalenessBound,
+        limits: TraversalLimits,
     ) -> None:
         self.resolver = resolver
         self.tenants = resolver.tenants
         self.router = router
         self.fitter = RequestFitter(self.tenants)
-        self.lookups = Lookups(self.tenants, evaluator, cache, router, self.fitter)
+        self.lookups = Lookups(self.tenants, evaluator, cache, router=router, fitter=self.fitter, limits=limits)
         self.writes = OwnWrites(self.tenants, router, bound)
         self._cache = cache
         self._flights = flights

@@ -20,12 +20,12 @@ from ringward.engine.grants.listing import list_grants
 from ringward.engine.grants.rows import ScheduleReads
 from ringward.engine.grants.values import GrantsRequest
 from ringward.engine.lookup.columns import ColumnCandidates
-from ringward.engine.lookup.entities import lookup_entities
+from ringward.engine.lookup.entities import admit_scope, lookup_entities
 from ringward.engine.lookup.filters import filter_of
 from ringward.engine.lookup.subjects import SubjectList, lookup_subject_list, lookup_subjects
 from ringward.model.conditions import Condition
 from ringward.model.expand import ExpandRequest, Expansion
-from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest
+from ringward.model.lookup import EntitiesRequest, FilterRequest, SubjectsRequest, TraversalLimits
 from ringward.model.snapshot import encode_snap_token
 from ringward.schema.admission import admit_subject_type
 
@@ -57,8 +57,16 @@ class Lookups:
     """
 
     def __init__(
-        self, tenants: Tenants, evaluator: Evaluator, cache: AnswerCache, router: Router | None, fitter: RequestFitter
+        self,
+        tenants: Tenants,
+        evaluator: Evaluator,
+        cache: AnswerCache,
+        *,
+        router: Router | None,
+        fitter: RequestFitter,
+        limits: TraversalLimits,
     ) -> None:
+        self._limits = limits
         self._fitter = fitter
         self._tenants = tenants
         self._evaluator = evaluator
@@ -72,7 +80,8 @@ class Lookups:
         Raises as ``engine.expand``.
         """
         request = await self._fitter.fit(request, at)
-        return await expand(self.memory(at, request).reader, at.plan.schema, at.snapshot, request)
+        reader = self.memory(at, request).reader
+        return await expand(reader, at.plan.schema, at.snapshot, request, max_size=self._limits.tree_size)
 
     async def grants(
         self, request: GrantsRequest, at: ResolvedRequest, *, size: int, take: TakeGrants, schedule: ScheduleReads
@@ -93,13 +102,16 @@ class Lookups:
         """Start a lookup of entities.
 
         Raises NotFound for a type of subjects that the schema lacks: no ban applies to such a subject, so a misspelt
-        type would list every public entity. Iterating over the ids raises as ``engine.lookup.entities``.
+        type would list every public entity. Also raises as ``admit_scope``. Iterating over the ids raises as
+        ``engine.lookup.entities``.
 
         Args:
             about: How many ids the caller expects to take.
         """
         request = await self._fitter.fit(request, at)
         admit_subject_type(at.plan.schema, request.subject.type, request.subject.relation)
+        if request.scope:
+            await admit_scope(at.plan, request)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         ids = lookup_entities(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
@@ -137,7 +149,16 @@ class Lookups:
         request = await self._fitter.fit(request, at)
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
-        ids = lookup_subjects(memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache)
+        ids = lookup_subjects(
+            memory.reader,
+            at.plan,
+            at.snapshot,
+            request,
+            about=about,
+            memory=memory,
+            cache=cache,
+            max_visits=self._limits.visits,
+        )
         return self._lookup(at, ids)
 
     async def subject_list(
@@ -152,7 +173,14 @@ class Lookups:
         memory = self.memory(at, request)
         cache = self._lookup_cache(at, request)
         found = await lookup_subject_list(
-            memory.reader, at.plan, at.snapshot, request, about=about, memory=memory, cache=cache
+            memory.reader,
+            at.plan,
+            at.snapshot,
+            request,
+            about=about,
+            memory=memory,
+            cache=cache,
+            max_visits=self._limits.visits,
         )
         return found, self._lookup(at, found.ids)
 

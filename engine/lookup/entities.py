@@ -27,11 +27,13 @@ from ringward.engine.lookup.windows import GivenWindows, Windows
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
-from ringward.model.errors import AuthzError, LimitExceeded
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, NotFound
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot
+from ringward.model.suggestions import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, EntityRef
 from ringward.schema.compiled import RelationTarget
+from ringward.schema.source import did_you_mean
 from ringward.storage.reads import GraphReader
 
 _FEW_GIVEN = 1_000  # a scope with up to this many ids is checked id by id, without a traversal
@@ -90,6 +92,39 @@ async def lookup_entities(
         await parts.aclose()
 
 
+async def admit_scope(plan: Plan, request: EntitiesRequest) -> None:
+    """Refuse a scope that a lookup would ignore, and so list more than its caller expects.
+
+    Raises:
+        NotFound: The schema lacks one of its types.
+        InvalidRequest: None of its types is that of the results, or on the way to them.
+    """
+    schema = plan.schema
+    for kind in sorted(request.scope.keys() - schema.entities.keys()):
+        message = f"the scope has the unknown entity type {kind[:MAX_NAME_LENGTH]!r}"
+        hint = did_you_mean(kind, schema.entities)
+        raise NotFound(f"{message}; {hint}" if hint else message, ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
+    # The lookup itself reports an unknown permission.
+    if request.entity_type in request.scope or not schema.definition(request.entity_type).has_member(
+        request.permission
+    ):
+        return
+    on_the_way = (await _expansion(plan, request)).intermediate_types
+    if on_the_way.isdisjoint(request.scope):
+        raise InvalidRequest(
+            f"the scope would restrict nothing, since {request.subject.type} cannot get {request.entity_type}"
+            f"#{request.permission} through {' or '.join(sorted(request.scope))}; give ids of"
+            f" {' or '.join(sorted({request.entity_type, *on_the_way}))}, or leave the scope out",
+            ErrorCode.VALIDATION,
+        )
+
+
+async def _expansion(plan: Plan, request: EntitiesRequest) -> ReverseExpansion:
+    subject = request.subject
+    await plan.prepare([RelationTarget(subject.type, subject.relation)])
+    return reverse_expand(plan, (request.entity_type, request.permission), subject)
+
+
 class EntitySearch:
     """The listings and checks of one request at one snapshot.
 
@@ -137,9 +172,8 @@ class EntitySearch:
         goal = (request.entity_type, request.permission)
         expansion = await self.expansion()
         given = request.scope.get(request.entity_type, frozenset())
-        on_the_way = {kind for kind, _ in expansion.intermediate}
         # If the scope only restricts the results, checking each of its ids gives the same list as a traversal.
-        only_goal_scoped = request.scope.keys() == {goal[0]} and goal[0] not in on_the_way
+        only_goal_scoped = request.scope.keys() == {goal[0]} and goal[0] not in expansion.intermediate_types
         if only_goal_scoped and len(given) <= _FEW_GIVEN:
             return GivenWindows(given, unsure=given, size=self._about)
         named = [EntityRef(request.entity_type, one) for one in given if only_goal_scoped]
@@ -164,10 +198,7 @@ class EntitySearch:
 
     async def expansion(self) -> ReverseExpansion:
         """Return the permission as expressions over sets of entities."""
-        request = self.request
-        subject = self.request.subject
-        await self.plan.prepare([RelationTarget(subject.type, subject.relation)])
-        return reverse_expand(self.plan, (request.entity_type, request.permission), subject)
+        return await _expansion(self.plan, self.request)
 
     async def sets(
         self, expansion: ReverseExpansion, named: Sequence[EntityRef] = ()

@@ -31,14 +31,14 @@ from ringward.engine.rewrites import (
 )
 from ringward.engine.wildcards import Read, wildcard_reader
 from ringward.model.attributes import EntityAttribute
-from ringward.model.errors import AuthzError, LimitExceeded
+from ringward.model.errors import AuthzError, ErrorCode, LimitExceeded
 from ringward.model.tuples import EntityRef, EntityRelation, SubjectRef
 from ringward.model.turns import give_way
 from ringward.schema.compiled import RelationTarget
 from ringward.storage.reads import EntityRead, Facts
 
 MAX_PLACES = 250_000
-"""Places of one request, at about a kilobyte each; beyond that it fails."""
+"""The limit on the places of one system, at about a kilobyte each, unless the caller has its own."""
 
 OWN_ENTITY = " "
 """In a place, the id that stands for each subject's own entity, as in ``@user.name``; it is not a valid id."""
@@ -171,6 +171,7 @@ async def equations_for(
     overlay: Overlay,
     *places: Place,
     is_solved: Callable[[Place], bool] | None = None,
+    max_places: int | None = None,
 ) -> Equations:
     """Build the equations of some places for one type of subject.
 
@@ -178,9 +179,12 @@ async def equations_for(
 
     Args:
         is_solved: Returns whether the caller will give the solver the set at a place. Such a place gets no equation.
+        max_places: Replaces ``MAX_PLACES``; 0 for no limit.
     """
     await plan.prepare([target])
-    builder = _Builder(read, plan, target, overlay, is_solved)
+    builder = _Builder(
+        read, plan, target, overlay, is_solved, max_places=MAX_PLACES if max_places is None else max_places
+    )
     for place in places:
         builder.refer_to(place)
     while builder.waiting:
@@ -200,7 +204,10 @@ class _Builder:
         target: RelationTarget,
         overlay: Overlay,
         is_solved: Callable[[Place], bool] | None,
+        *,
+        max_places: int,
     ) -> None:
+        self._max_places = max_places
         self._is_solved = is_solved
         self._read = wildcard_reader(read, plan.schema)
         self._stranger = SubjectRef(target.type, STRANGER)
@@ -222,8 +229,9 @@ class _Builder:
         if place not in self.equations.by_place and not (self._is_solved and self._is_solved(place)):
             self.equations.by_place[place] = NONE  # a placeholder until it is built
             self.waiting.append((place, plan))
-            if len(self.equations.by_place) > MAX_PLACES:
-                raise LimitExceeded(f"the lookup visits more than {MAX_PLACES} relations and permissions")
+            if 0 < self._max_places < len(self.equations.by_place):
+                message = f"the lookup visits more than {self._max_places} relations and permissions"
+                raise LimitExceeded(message, ErrorCode.MAX_TRAVERSAL_NODES_EXCEEDED)
         return SetReference(place)
 
     async def build_some(self) -> None:

@@ -178,6 +178,11 @@ class ReverseExpansion:
     goal: Expression
     intermediate: Mapping[Predicate, Expression]
 
+    @property
+    def intermediate_types(self) -> set[str]:
+        """The entity types on the way to the goal."""
+        return {kind for kind, _ in self.intermediate}
+
     def subject_predicates(self) -> list[str]:
         """Return the predicates of the subject's own entity that the expressions depend on."""
         leaves = (leaf for one in (self.goal, *self.intermediate.values()) for leaf in all_leaves(one))

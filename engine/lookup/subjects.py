@@ -33,7 +33,7 @@ _MAX_WINDOW = 1000
 _UNLIMITED_DEPTH = 100_000
 
 
-def lookup_subjects(
+def lookup_subjects(  # noqa: PLR0913 - the options are keywords
     reader: GraphReader,
     plan: Plan,
     snapshot: Snapshot,
@@ -42,6 +42,7 @@ def lookup_subjects(
     about: int,
     memory: CheckMemory | None = None,
     cache: WindowCache | None = None,
+    max_visits: int = 0,
 ) -> AsyncGenerator[str]:
     """Yield the ids of the subjects that a check would allow, in byte order and without duplicates.
 
@@ -54,12 +55,15 @@ def lookup_subjects(
 
     Args:
         about: About how many ids the caller will take.
+        max_visits: The limit on the equations; 0 for none.
 
     Raises:
         NotFound: For an unknown type or predicate.
         LimitExceeded: For too many equations.
     """
-    return _SubjectSearch(reader, plan, snapshot, request, memory).ids("allowed", about=about, cache=cache)
+    return _SubjectSearch(reader, plan, snapshot, request, memory, max_visits=max_visits).ids(
+        "allowed", about=about, cache=cache
+    )
 
 
 class SubjectList(NamedTuple):
@@ -74,7 +78,7 @@ class SubjectList(NamedTuple):
     ids: AsyncGenerator[str]
 
 
-async def lookup_subject_list(
+async def lookup_subject_list(  # noqa: PLR0913 - the options are keywords
     reader: GraphReader,
     plan: Plan,
     snapshot: Snapshot,
@@ -83,13 +87,14 @@ async def lookup_subject_list(
     about: int,
     memory: CheckMemory | None = None,
     cache: WindowCache | None = None,
+    max_visits: int = 0,
 ) -> SubjectList:
     """Return exactly the allowed subjects, whether tuples name them or not.
 
     Order and errors are as in ``lookup_subjects``. The ids never include ``*`` if the schema declares a wildcard for
     the type. Also raises the error of a check that fails for subjects that no tuple names.
     """
-    lookup = _SubjectSearch(reader, plan, snapshot, request, memory)
+    lookup = _SubjectSearch(reader, plan, snapshot, request, memory, max_visits=max_visits)
     # On a further page, a cached window shows which kind of list this is, without building the equations.
     if cache and request.beyond and cache.find("only", request.beyond):
         is_everyone = False
@@ -109,7 +114,10 @@ class _SubjectSearch:
         snapshot: Snapshot,
         request: SubjectsRequest,
         memory: CheckMemory | None,
+        *,
+        max_visits: int,
     ) -> None:
+        self._max_visits = max_visits
         self._reader = reader
         self._plan = plan
         self._snapshot = snapshot
@@ -173,7 +181,9 @@ class _SubjectSearch:
                 raise schema.unknown_member(request.entity.type, request.permission)
             target = RelationTarget(request.subject_type, request.subject_relation)
             overlay = overlay_of(request.context, schema)
-            equations = await equations_for(self._traversal.read, self._plan, target, overlay, _place(request))
+            equations = await equations_for(
+                self._traversal.read, self._plan, target, overlay, _place(request), max_places=self._max_visits
+            )
             self._built = equations, Solver(equations)
         return self._built
 

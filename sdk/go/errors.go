@@ -122,7 +122,7 @@ func kindOf(e *CallFailed) error {
 	case codes.FailedPrecondition:
 		return ErrPreconditionFailed
 	case codes.InvalidArgument:
-		if e.Reason == "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED" {
+		if strings.HasPrefix(e.Reason, "ERROR_CODE_MAX_") {
 			return ErrTooLarge
 		}
 		if malformedReference.MatchString(e.Message) {

@@ -36,7 +36,9 @@ func (c *Client) Expand(ctx context.Context, target Target, options ...QueryOpti
 	q := c.newQuery(options)
 	request := &wire.PermissionExpandRequest{
 		TenantId: c.tenant, Context: q.wireContext,
-		Metadata: &wire.PermissionExpandRequestMetadata{SchemaVersion: q.metadata.SchemaVersion, SnapToken: q.metadata.SnapToken},
+		Metadata: &wire.PermissionExpandRequestMetadata{
+			SchemaVersion: q.metadata.SchemaVersion, SnapToken: q.metadata.SnapToken, Depth: q.metadata.Depth,
+		},
 	}
 	request.Entity, request.Permission = q.target(target)
 	response, err := c.ask[wire.PermissionExpandResponse](ctx, q, "/base.v1.Permission/Expand", request)

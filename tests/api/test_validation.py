@@ -347,7 +347,6 @@ def right_form(name: str) -> Message:
         ("STRING", 'string { pattern: "^(a$|b)" }'),
         ("STRING", r'string { pattern: "a\\$" }'),
         ("INT32", "int32 { lte: 3 }"),
-        ("INT32", "int32 { gte: 3 ignore_empty: true }"),
         ("UINT32", "uint32 { in: 3 }"),
         ("BOOL", "bool { const: true }"),
         ("MESSAGE", "any { required: true }"),

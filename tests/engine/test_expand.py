@@ -8,7 +8,6 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given, settings
 
-import ringward.engine.expand
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
 from ringward.engine.expand import expand
 from ringward.model.attributes import Attribute, AttributeKind, AttributeValue
@@ -110,13 +109,10 @@ async def test_a_rules_name_gives_an_empty_leaf() -> None:
     assert (await _tree("doc:d", "small")).node == Values({})
 
 
-async def test_a_tree_deeper_or_larger_than_a_message_can_be_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_tree_deeper_than_a_message_can_be_is_refused() -> None:
     chain = [f"group:g{n}#member@group:g{n + 1}#member" for n in range(60)]
     with pytest.raises(LimitExceeded, match=r"^the tree is more than 40 levels deep; .* LookupSubject"):
         await _tree("group:g0", "member", *chain)
-    monkeypatch.setattr(ringward.engine.expand, "MAX_NODES", 20)
-    with pytest.raises(LimitExceeded, match=r"^the tree has more than 20 nodes; .* LookupSubject"):
-        await _tree("group:g", "member", *(f"group:g#member@group:h{n}#member" for n in range(30)))
 
 
 @pytest.fixture(scope="module")

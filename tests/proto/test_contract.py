@@ -31,6 +31,7 @@ RULES = {  # the words of the contract's tables, as options
     "OBJECT ID": OBJECT_ID,
     "required": "message { required: true }",
     "≥3": "int32 { gte: 3 }",
+    "0 or ≥3": "int32 { gte: 3 ignore_empty: true }",  # wider than Permify's, whose clients up to 1.7 send none
     "0 or ≥1 (no upper bound)": "uint32 { gte: 1 ignore_empty: true }",
     "each item non-null": "repeated { items { message { required: true } } }",
     "≥1 item, each item non-null": "repeated { min_items: 1 items { message { required: true } } }",

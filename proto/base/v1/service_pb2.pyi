@@ -96,12 +96,14 @@ class PermissionExpandRequest(_message.Message):
     def __init__(self, tenant_id: _Optional[str] = ..., metadata: _Optional[_Union[PermissionExpandRequestMetadata, _Mapping[str, object]]] = ..., entity: _Optional[_Union[_base_pb2.Entity, _Mapping[str, object]]] = ..., permission: _Optional[str] = ..., context: _Optional[_Union[_base_pb2.Context, _Mapping[str, object]]] = ..., arguments: _Optional[_Iterable[_Union[_base_pb2.Argument, _Mapping[str, object]]]] = ...) -> None: ...
 
 class PermissionExpandRequestMetadata(_message.Message):
-    __slots__ = ("schema_version", "snap_token")
+    __slots__ = ("schema_version", "snap_token", "depth")
     SCHEMA_VERSION_FIELD_NUMBER: _ClassVar[int]
     SNAP_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    DEPTH_FIELD_NUMBER: _ClassVar[int]
     schema_version: str
     snap_token: str
-    def __init__(self, schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ...) -> None: ...
+    depth: int
+    def __init__(self, schema_version: _Optional[str] = ..., snap_token: _Optional[str] = ..., depth: _Optional[int] = ...) -> None: ...
 
 class PermissionExpandResponse(_message.Message):
     __slots__ = ("tree",)

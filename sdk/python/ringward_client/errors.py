@@ -110,7 +110,7 @@ def failure_of(error: grpc.RpcError, *, address: str, timeout_s: float) -> CallF
         # RESOURCE_EXHAUSTED is temporary if the node says when to retry or where to resume a watch. Otherwise the
         # request itself exceeds a limit.
         is_over_limit = code is grpc.StatusCode.RESOURCE_EXHAUSTED and not retry and not _resume_point(text)
-        is_over_limit |= info.reason == "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED"
+        is_over_limit |= info.reason.startswith("ERROR_CODE_MAX_")
         failure = (TooLarge if is_over_limit else _class_of(code, text))(text, code, info.reason, retry_after_s)
         failure.detail_code = info.metadata["code"]
         return failure

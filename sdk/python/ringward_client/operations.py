@@ -139,7 +139,6 @@ def expand(scope: Scope, permission: str, entity: str, **options: Unpack[Options
     The API key needs the role ``read``.
     """
     scope, fields = shared_fields(scope, **options)
-    del fields["metadata"]["depth"]
     fields |= {"permission": permission, "entity": encoding.entity_fields(entity)}
     call = new_call(scope, "/base.v1.Permission/Expand", "base.v1.PermissionExpand", **fields)
     response = yield from retried(call, read_policy, scope.read_budget)

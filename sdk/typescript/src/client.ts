@@ -254,11 +254,7 @@ export class Client<S extends Schema = Schema> {
     entity: E,
     options: CheckOptions<S> = {},
   ): Promise<Expansion<S>> {
-    const call = this.#questions(options)(
-      "expand",
-      { entity: encode.entity(entity), permission },
-      { depth: undefined },
-    );
+    const call = this.#questions(options)("expand", { entity: encode.entity(entity), permission });
     return decode.expansion((await this.#connection.send("read", call)).get("tree")) as Expansion<S>;
   }
 

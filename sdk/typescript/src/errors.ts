@@ -169,7 +169,7 @@ export function nodeError(status: unknown): Error | undefined {
   if (code === "RESOURCE_EXHAUSTED" && info && retryAfterMs === undefined && !resumeToken(message)) {
     return new TooLarge(message, code, details);
   }
-  if (details.reason === "ERROR_CODE_MAX_DATA_PER_WRITE_EXCEEDED") return new TooLarge(message, code, details);
+  if (details.reason.startsWith("ERROR_CODE_MAX_")) return new TooLarge(message, code, details);
   if (TRANSIENT.includes(code)) return new Unavailable(message, code, details);
   const cause = new CallFailed(message, code, details);
   return code === "INVALID_ARGUMENT" && MALFORMED_REFERENCE.test(message)

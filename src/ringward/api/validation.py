@@ -57,6 +57,7 @@ UNDERSTOOD = frozenset(
         "string.max_bytes",
         "string.ignore_empty",
         "int32.gte",
+        "int32.ignore_empty",
         "uint32.gte",
         "uint32.ignore_empty",
         "repeated.min_items",

@@ -46,6 +46,7 @@ from ringward.config.sources import RawSetting, SourceSettings, from_environment
 from ringward.model.caller import Role
 from ringward.model.current_call import StalenessBound
 from ringward.model.errors import InvalidRequest
+from ringward.model.lookup import TraversalLimits
 from ringward.node.settings import (
     ClusterSettings,
     DatabaseEngine,
@@ -225,6 +226,10 @@ def node_settings(configuration: Configuration) -> NodeSettings:
         answer_cache_entries=configuration.integer("service.permission.cache.number_of_counters"),
         answer_cache_bytes=configuration.integer("service.permission.cache.max_cost"),
         index_bytes=configuration.integer("service.permission.index.max_size"),
+        traversal=TraversalLimits(
+            visits=configuration.integer("service.permission.max_traversal_nodes"),
+            tree_size=configuration.integer("service.permission.max_expand_tree_size"),
+        ),
         database=_database_settings(configuration),
         auth=_auth_settings(configuration),
         insight=InsightSettings(configuration.items("insight.keys"), configuration.text("insight.scope")),

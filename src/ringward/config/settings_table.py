@@ -528,6 +528,21 @@ SETTINGS: tuple[Setting, ...] = (
         has_effect=False,
     ),
     Setting(
+        "service.permission.max_traversal_nodes",
+        "How many relations and permissions one lookup of subjects may visit; 0 means no limit.",
+        ValueKind.INTEGER,
+        "100000",
+        minimum=0,
+    ),
+    Setting(
+        "service.permission.max_expand_tree_size",
+        "Maximum size of the tree of one Expand, in which each relation, permission, rule and listed subject counts "
+        "as one; 0 means no limit.",
+        ValueKind.INTEGER,
+        "25000",
+        minimum=0,
+    ),
+    Setting(
         "service.permission.cache.number_of_counters",
         "Maximum number of cached answers to checks. Cached intermediate results, such as a folder's answer within a "
         "check of a document, are not counted.",

@@ -16,6 +16,9 @@ class ExpandRequest:
     """A request for the tree of one permission of an entity.
 
     An empty token means the head, and an empty version the latest.
+
+    Attributes:
+        depth: How many relations, permissions and rules may follow the first on one path; 0 for any number.
     """
 
     tenant: str
@@ -24,6 +27,7 @@ class ExpandRequest:
     snap_token: str = ""
     schema_version: str = ""
     context: Context = NO_CONTEXT
+    depth: int = 0
 
 
 class Combination(Enum):

@@ -76,3 +76,15 @@ class PageOf[T](NamedTuple):
 
     of: T
     size: int
+
+
+class TraversalLimits(NamedTuple):
+    """The limits on the work of one request; 0 means none.
+
+    Attributes:
+        visits: The relations, permissions and attributes that a lookup of subjects may visit.
+        tree_size: Those that an expansion may visit, its rules, and the subjects in its leaves.
+    """
+
+    visits: int = 100_000
+    tree_size: int = 25_000

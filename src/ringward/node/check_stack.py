@@ -20,6 +20,7 @@ from ringward.cluster.tenants.index.indexes import Indexes
 from ringward.cluster.tenants.preload import Preloader
 from ringward.engine.schema_catalog import SchemaCatalog
 from ringward.model.current_call import EXACT, StalenessBound
+from ringward.model.lookup import TraversalLimits
 from ringward.model.pacer import Pacer
 from ringward.node.settings import NodeSettings
 from ringward.node.stores import replica_of
@@ -42,6 +43,7 @@ class CheckStack:
     flights: Flights
     evaluator: Evaluator
     staleness: StalenessBound
+    limits: TraversalLimits
 
     @classmethod
     def over(
@@ -99,7 +101,17 @@ class CheckStack:
         cache = AnswerCache(max_bytes=settings.answer_cache_bytes, max_entries=settings.answer_cache_entries)
         evaluator = Evaluator(tenants, cache)
         return cls(
-            tenants, heads, indexes, follower, preloader, resolver, cache, Flights(), evaluator, settings.staleness
+            tenants,
+            heads,
+            indexes,
+            follower,
+            preloader,
+            resolver,
+            cache,
+            Flights(),
+            evaluator,
+            settings.staleness,
+            settings.traversal,
         )
 
     def size_bytes(self) -> int:
@@ -118,5 +130,6 @@ class CheckStack:
             cache=self.cache,
             flights=self.flights,
             evaluator=self.evaluator,
+            limits=self.limits,
             bound=self.staleness,
         )

@@ -22,6 +22,7 @@ from ringward.api.settings import (
 from ringward.auth.settings import AuthSettings, InsightSettings
 from ringward.cluster.invoker.routing.router import Forwarding
 from ringward.model.current_call import EXACT, StalenessBound
+from ringward.model.lookup import TraversalLimits
 from ringward.storage.postgres.settings import PostgresSettings
 from ringward.telemetry.settings import TelemetrySettings
 from ringward.transport.addresses import LOOPBACK
@@ -148,6 +149,7 @@ class NodeSettings:
         answer_cache_entries: How many answers to checks stay cached.
         answer_cache_bytes: The approximate memory limit for those; an answer takes 1 to 3 kilobytes.
         index_bytes: The memory budget of the tenant index; 0 turns it off.
+        traversal: The limits of Expand and of lookups of subjects.
         grace_s: How long running calls may go on once the node is told to stop.
         auth: How callers authenticate; None admits anybody.
         insight: Which callers may have answers explained.
@@ -180,6 +182,7 @@ class NodeSettings:
     answer_cache_entries: int = 1_000_000
     answer_cache_bytes: int = 64 * 2**20
     index_bytes: int = 256 * 2**20
+    traversal: TraversalLimits = field(default_factory=TraversalLimits)
     grace_s: float = 10.0
     database: DatabaseSettings = field(default_factory=DatabaseSettings)
     auth: AuthSettings | None = None

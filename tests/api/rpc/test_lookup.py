@@ -221,3 +221,22 @@ async def test_permissions_of_a_subject_read_the_entity_once(client: Client) -> 
     results = dict((await client.call("Permission.SubjectPermission", request)).results)
     allowed = {name for name, result in results.items() if result == base.CHECK_RESULT_ALLOWED}
     assert allowed == {"owner", "view", "download"}
+
+
+@pytest.mark.parametrize(
+    ("permission", "scope", "code", "message"),
+    [
+        ("view", {"dco": ["a"]}, "NOT_FOUND", "the scope has the unknown entity type 'dco'"),
+        ("view", {"doc": ["a"], "grop": []}, "NOT_FOUND", "did you mean 'group'"),
+        ("view", {"user": ["ann"]}, "INVALID_ARGUMENT", "the scope would restrict nothing"),
+        ("blocked", {"group": ["staff"]}, "INVALID_ARGUMENT", "the scope would restrict nothing"),
+    ],
+)
+async def test_a_scope_that_would_be_ignored_is_refused(client, channel, permission, scope, code, message):
+    await client.write("doc:a#owner@user:ann", "doc:b#viewer@group:staff#member", "group:staff#member@user:ann")
+    request = entities_request(permission=permission, scope=scope)
+    for call in (client.call("Permission.LookupEntity", request), stream(channel, request).read()):
+        with pytest.raises(grpc.aio.AioRpcError) as refused:
+            await call
+        assert (refused.value.code().name, message in explanation(refused.value)) == (code, True)
+    assert await entities(client, scope={"group": ["other"], "user": ["ann"]}) == ("a", "")

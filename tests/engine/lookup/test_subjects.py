@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-import ringward.engine.lookup.equations
 from ringward.engine.lookup.subjects import lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute
 from ringward.model.check import NO_CONTEXT, Context
-from ringward.model.errors import DepthExhausted, InvalidRequest, LimitExceeded, NotFound, RuleFailed
+from ringward.model.errors import DepthExhausted, InvalidRequest, NotFound, RuleFailed
 from ringward.model.lookup import SubjectsRequest
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple
@@ -200,9 +199,3 @@ class TestFailures:
         context = Context(attributes=(Attribute.parse("doc:a$public|string:yes"),))
         with pytest.raises(InvalidRequest, match="found string"):
             await found(store("doc:b#owner@user:u"), "read", context=context)
-
-    async def test_traversing_too_many_nodes_fails(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(ringward.engine.lookup.equations, "MAX_PLACES", 10)
-        reader = store(*(f"doc:a#viewer@group:{number}#member" for number in range(11)))
-        with pytest.raises(LimitExceeded, match="more than 10"):
-            await found(reader, "view")

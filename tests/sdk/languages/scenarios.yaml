@@ -126,6 +126,18 @@ scenarios:
     - {expand: {<<: *plan, permission: public}, gives: {operator: attribute, values: {public: false}}}
     - {expand: {<<: *plan, permission: view}, faults: [empty], fails: {code: $any}}
 
+  limits of expand:
+    - write_schema:
+        schema: |
+          entity user {}
+          entity document {
+            relation owner @user
+            permission wide = owner or owner or owner or owner or owner or owner
+            permission wider = wide or wide or wide or wide or wide or wide
+          }
+    - write: {facts: {repeat: 700, of: {<<: *ann_owns, subject: "user:$n"}}}
+    - {expand: {<<: *plan, permission: wider}, fails: TooLarge, says: max_expand_tree_size, calls: 1}
+
   grants:
     - write_schema:
         schema: |

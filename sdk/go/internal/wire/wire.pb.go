@@ -1909,6 +1909,7 @@ type PermissionExpandRequestMetadata struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SchemaVersion string                 `protobuf:"bytes,1,opt,name=schema_version,proto3" json:"schema_version,omitempty"`
 	SnapToken     string                 `protobuf:"bytes,2,opt,name=snap_token,proto3" json:"snap_token,omitempty"`
+	Depth         int32                  `protobuf:"varint,3,opt,name=depth,proto3" json:"depth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1955,6 +1956,13 @@ func (x *PermissionExpandRequestMetadata) GetSnapToken() string {
 		return x.SnapToken
 	}
 	return ""
+}
+
+func (x *PermissionExpandRequestMetadata) GetDepth() int32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
 }
 
 type PermissionExpandResponse struct {
@@ -6820,12 +6828,13 @@ const file_ringward_goclient_wire_proto_rawDesc = "" +
 	"\x06entity\x18\x03 \x01(\v2\x19.ringward.goclient.Entity\x12\x12\n" +
 	"\n" +
 	"permission\x18\x04 \x01(\t\x12+\n" +
-	"\acontext\x18\x05 \x01(\v2\x1a.ringward.goclient.Context\"i\n" +
+	"\acontext\x18\x05 \x01(\v2\x1a.ringward.goclient.Context\"x\n" +
 	"\x1fPermissionExpandRequestMetadata\x12&\n" +
 	"\x0eschema_version\x18\x01 \x01(\tR\x0eschema_version\x12\x1e\n" +
 	"\n" +
 	"snap_token\x18\x02 \x01(\tR\n" +
-	"snap_token\"C\n" +
+	"snap_token\x12\r\n" +
+	"\x05depth\x18\x03 \x01(\x05\"C\n" +
 	"\x18PermissionExpandResponse\x12'\n" +
 	"\x04tree\x18\x01 \x01(\v2\x19.ringward.goclient.Expand\"\xe3\x02\n" +
 	"\x1dPermissionLookupEntityRequest\x12\x1c\n" +

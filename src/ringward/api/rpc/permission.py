@@ -123,6 +123,7 @@ def _expansion_request(request: PermissionExpandRequest) -> ExpandRequest:
         snap_token=request.metadata.snap_token,
         schema_version=request.metadata.schema_version,
         context=context_from_proto(request.context),
+        depth=request.metadata.depth,
     )
 
 
@@ -180,14 +181,6 @@ def _subjects_request(request: PermissionLookupSubjectRequest) -> PageOf[Subject
 def _warn_of_arguments(request: PermissionExpandRequest | PermissionLookupSubjectRequest) -> None:
     hint = "only checks take arguments; pass values for rules in context.data"
     warn_ignored(request.DESCRIPTOR.name, "the field", hint, name="arguments")
-
-
-def _warn_of_scope(request: EntitiesRequest, at: ResolvedRequest) -> None:
-    """Log a type in the scope that the schema lacks: it restricts nothing."""
-    types = at.plan.schema.entities
-    if unknown := next((kind for kind in request.scope if kind not in types), None):
-        hint = f"the schema of tenant {request.tenant} has no such entity type"
-        warn_ignored(PermissionLookupEntityRequest.DESCRIPTOR.name, "the scope", hint, name=unknown, known=types)
 
 
 class PermissionService:
@@ -278,8 +271,6 @@ class PermissionService:
 
         async def begin(at: ResolvedRequest) -> _Stream:
             await give_way()
-            if wanted.scope:
-                _warn_of_scope(wanted, at)
             found = tokens_of(await self._invoker.lookups.entities(wanted, at, about=size + 1), size)
             first = await anext(found, None)
             note_state(at.state)
@@ -294,8 +285,6 @@ class PermissionService:
 
     async def _entities(self, request: PageOf[EntitiesRequest], at: ResolvedRequest) -> PermissionLookupEntityResponse:
         """Return a page of the entities that the subject may act on."""
-        if request.of.scope:
-            _warn_of_scope(request.of, at)
         size = min(request.size, MAX_ITEMS)
         page = await page_of(await self._invoker.lookups.entities(request.of, at, about=size + 1), size)
         return PermissionLookupEntityResponse(entity_ids=page.ids, continuous_token=page.next_token)
@@ -304,8 +293,6 @@ class PermissionService:
         """Return the responses of a stream in one message, for a peer."""
         part = dispatch.EntityStream()
         wanted, size = request
-        if wanted.scope:
-            _warn_of_scope(wanted, at)
         async for entity_id, token in tokens_of(await self._invoker.lookups.entities(wanted, at, about=size + 1), size):
             part.responses.add(entity_id=entity_id, continuous_token=token)
         return part

@@ -187,6 +187,7 @@ def _message_of(request: Read) -> Message:
         return public.PermissionSubjectPermissionRequest(**fields)
     fields["permission"] = wanted.permission
     if isinstance(request, ExpandRequest):
+        fields["metadata"]["depth"] = request.depth
         return public.PermissionExpandRequest(**fields, entity=fields_of(request.entity))
     if isinstance(wanted, FilterRequest):
         fields["metadata"]["depth"] = wanted.depth
