@@ -10,6 +10,7 @@ of a request limits the levels.
     check/, lookup/, grants/, expand.py    answer requests
     plan.py, planner.py, rewrites.py       prepare a schema version for each type of subject
     unions.py                              compiles those rewrites to the flat form that most checks use
+    timeline.py                            finds when starts and ends will change the answer of a check
     schema_catalog.py                      caches plans, with sizes.py and thread_jobs.py
     decisions.py                           outcomes, decisions and the ``CheckMemory`` port
     records.py, overlay.py, wildcards.py   the data: entity records, a request's context, and ``type:*``

@@ -29,7 +29,7 @@ from ringward.schema.compiled import (
     leaves_of,
 )
 from ringward.schema.dependencies import ReverseSchema
-from ringward.schema.restrictions import Restrictions
+from ringward.schema.restrictions import Exclusions, Restrictions, exclusions_of
 
 _MAX_PREDICATES_AT_ONCE = 200  # a schema up to this size is planned on the event loop, in some 20 ms
 
@@ -261,3 +261,12 @@ def _reverse_of(plan: Plan) -> ReverseSchema:
 
 def _restrictions_of(plan: Plan) -> Restrictions:
     return Restrictions(plan.schema)
+
+
+def cached_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
+    """Return the exclusions of a member, given as (entity type, name); the plan caches them."""
+    return plan.derived(_find_exclusions, member)
+
+
+def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
+    return exclusions_of(plan.schema, [member])

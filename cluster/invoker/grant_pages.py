@@ -21,10 +21,11 @@ from ringward.engine.decisions import ANY_ENTITY
 from ringward.engine.grants.values import Chain, Grant, GrantList, GrantsRequest
 from ringward.model.check import NO_CONTEXT
 from ringward.model.errors import ErrorCode, InvalidRequest
+from ringward.model.periods import Forecast
 from ringward.model.turns import in_slices
 
 _POSITION = re.compile(r"([0-9]{1,9}):([0-9a-f]{32})")
-_GRANT_BYTES = 270  # a grant and its subject, without the characters of the subject's id
+_GRANT_BYTES = 290  # a grant and its subject, without the characters of the subject's id
 _ENTITY_BYTES = 450  # its key, its reference and a link of a chain, without the characters of ids
 _GRANTS_PER_SLICE = 200
 _ENTITIES_PER_SLICE = 2_000
@@ -38,10 +39,12 @@ class GrantPage(NamedTuple):
 
     Attributes:
         is_allowed: See ``GrantList``.
+        forecast: See ``GrantList``.
         beyond: The position of the next page; empty on the last one.
     """
 
     is_allowed: bool | None
+    forecast: Forecast
     beyond: str
 
 
@@ -64,7 +67,9 @@ class GrantPages:
         start, digest = self._position()
         if digest and (entry := await self._cached(start, digest)):
             end = start + await take(entry.found.grants[start - entry.first : start - entry.first + size])
-            return GrantPage(entry.found.is_allowed, f"{end}:{digest}" if end < entry.length else "")
+            return GrantPage(
+                entry.found.is_allowed, entry.found.forecast, f"{end}:{digest}" if end < entry.length else ""
+            )
 
         found = await find()
         if digest and digest != await _digest_of(found):
@@ -72,10 +77,10 @@ class GrantPages:
             raise InvalidRequest(message, ErrorCode.INVALID_CONTINUOUS_TOKEN)
         end = start + await take(found.grants[start : start + size])
         if end >= len(found.grants):
-            return GrantPage(found.is_allowed, "")
+            return GrantPage(found.is_allowed, found.forecast, "")
         digest = digest or await _digest_of(found)
         await self._keep(found, first=end, digest=digest)
-        return GrantPage(found.is_allowed, f"{end}:{digest}")
+        return GrantPage(found.is_allowed, found.forecast, f"{end}:{digest}")
 
     def _position(self) -> tuple[int, str]:
         """Return the index at which the page begins, and the digest that the list must have; empty at the start."""
@@ -146,17 +151,17 @@ class GrantPages:
 
 async def _digest_of(found: GrantList) -> str:
     """Return a digest of all that the pages of a list show."""
-    digest = blake2b(digest_size=16)
+    digest = blake2b(repr((found.is_allowed, found.forecast)).encode(), digest_size=16)
     numbers: dict[int, int] = {id(None): 0}  # of the chains that were hashed, so that shared links are hashed once
     async for grants in in_slices(found.grants, _GRANTS_PER_SLICE):
         parts: list[object] = []
-        for entity, name, subject, effect, is_partial, is_bannable, period, chain, is_required in grants:
+        for entity, name, subject, effect, is_partial, is_bannable, period, chain, *of_subject in grants:
             rest: Chain | None = chain
             while rest is not None and id(rest) not in numbers:
                 numbers[id(rest)] = len(numbers)
                 parts.append(rest.link)
                 rest = rest.before
             parts += (numbers[id(rest)], *entity, name, *(subject or ()), effect.value, *period)
-            parts += (is_partial, is_bannable, is_required)
+            parts += (is_partial, is_bannable, of_subject)
         digest.update(repr(parts).encode())
     return digest.hexdigest()

@@ -7,6 +7,8 @@ and their size costs nothing. Whatever concerns a subject's access is decided by
     values.py    the request, and the entries of a list
     graph.py     finds the places that the permission leads to, and the rows at their ends
     chains.py    gives each row its effect, flags, period and chain
+    gates.py     finds the bans and conditions by which chains differ
+    ends.py      finds when the grants of a subject end
     rows.py      reads relationships with their periods, and attributes
     branches.py  finds out which branches hold for a subject
     checks.py    runs the checks of a subject, also without some rows

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 
 from ringward.engine.check.check import CheckRun
 from ringward.engine.check.reads import Place
-from ringward.engine.decisions import ALLOWED, FAILED, CheckMemory, Decision, Outcome
+from ringward.engine.decisions import ALLOWED, DENIED, FAILED, CheckMemory, Decision, Outcome
 from ringward.engine.grants.values import GrantsRequest
 from ringward.engine.plan import Plan
 from ringward.engine.records import EntityKey, Peek, PeekHolders, Record
-from ringward.model.check import CheckRequest, Question
+from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.errors import AuthzError, DepthExhausted, ExclusionCycle, LimitExceeded
 from ringward.model.snapshot import Snapshot
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
@@ -72,34 +72,56 @@ class SubjectChecks:
 
         Counting the grants would not do: several may be needed together, or hold only through each other in a cycle.
         """
+
+        async def is_allowed_without(group: Sequence[RelationTuple]) -> bool:
+            memory = self._memory and _MemoryWithout(self._memory, group)
+            return await self.verdict_without(group, self._reader, memory) is Verdict.ALLOWED
+
+        return {*await failing_among(self.removable_groups(rows), is_allowed_without)}
+
+    def removable_groups(self, rows: Iterable[RelationTuple]) -> list[list[RelationTuple]]:
+        """Divide rows into groups such that, if the subject can do without a group, it can do without each row."""
         may_deny = self._plan.restrictions.may_deny
         distinct = dict.fromkeys(rows)
-        # If the subject can do without a group of rows, it can do without each of them. That fails for rows that also
-        # deny: deleting one may lift the ban that deleting another one brings.
+        # Rows that also deny stay alone: deleting one may lift the ban that deleting another one brings.
         groups = [[row] for row in distinct if may_deny((row.entity_type, row.relation))]
-        if only_granting := [row for row in distinct if not may_deny((row.entity_type, row.relation))]:
-            groups += _halves(only_granting)
-        required = set()
-        while groups:
-            group = groups.pop()
-            if await self._is_allowed_without(group):
-                continue
-            if len(group) == 1:
-                required.update(group)
-            else:
-                groups += _halves(group)
-        return required
+        return groups + _halves([row for row in distinct if not may_deny((row.entity_type, row.relation))])
 
-    async def _is_allowed_without(self, rows: Collection[RelationTuple]) -> bool:
+    async def verdict_without(
+        self, rows: Collection[RelationTuple], reader: GraphReader, memory: CheckMemory | None = None
+    ) -> Verdict | None:
+        """Return the verdict of the request's check on a reader's data without some rows; None if it fails."""
         request = self._request
         if tuples := request.context.tuples:
             hidden = set(rows)
             context = replace(request.context, tuples=tuple(row for row in tuples if row not in hidden))
             request = replace(request, context=context)
-        reader = _ReaderWithout(self._reader, self._plan, rows)
-        memory = self._memory and _MemoryWithout(self._memory, rows)
-        (result,) = await CheckRun(reader, self._plan, self._snapshot, request, memory).finish()
-        return isinstance(result, Decision) and result.outcome == ALLOWED
+        return await self._verdict(request, _ReaderWithout(reader, self._plan, rows), memory)
+
+    async def verdict_at(self, places: Iterable[Place], reader: GraphReader) -> Verdict | None:
+        """Return whether all of some places allow the subject on a reader's data; None if a check fails."""
+        questions = [Question(EntityRef(kind, one), name, self.subject) for kind, one, name in places]
+        return await self._verdict(self._request.with_questions(*questions), reader, None)
+
+    async def _verdict(self, request: CheckRequest, reader: GraphReader, memory: CheckMemory | None) -> Verdict | None:
+        results = await CheckRun(reader, self._plan, self._snapshot, request, memory).finish()
+        outcomes = {result.outcome if isinstance(result, Decision) else FAILED for result in results}
+        return None if FAILED in outcomes else Verdict.DENIED if DENIED in outcomes else Verdict.ALLOWED
+
+
+async def failing_among[T](groups: Iterable[list[T]], passes: Callable[[Sequence[T]], Awaitable[bool]]) -> list[T]:
+    """Return the items that fail a test, by bisection. If a group passes the test, so must each of its items."""
+    waiting = [group for group in groups if group]
+    failing = []
+    while waiting:
+        group = waiting.pop()
+        if await passes(group):
+            continue
+        if len(group) == 1:
+            failing += group
+        else:
+            waiting += _halves(group)
+    return failing
 
 
 class _ReaderWithout:
@@ -164,7 +186,7 @@ class _MemoryWithout:
         return None if entity in self._entities else peek(entity)
 
 
-def _halves(rows: list[RelationTuple]) -> list[list[RelationTuple]]:
+def _halves[T](rows: list[T]) -> list[list[T]]:
     middle = len(rows) // 2
     return [half for half in (rows[:middle], rows[middle:]) if half]
 

@@ -44,19 +44,22 @@ class LeafPosition(NamedTuple):
 
     Attributes:
         negations: The number of ``not`` that it stands behind. The flags count only within the last of them.
+        path: The operator and the number of the operand, for each operation from the outermost on.
     """
 
     negations: int = 0
     is_partial: bool = False
     is_bannable: bool = False
+    path: tuple[tuple[RewriteOperator, int], ...] = ()
 
     def of_operand(self, operator: RewriteOperator, number: int) -> LeafPosition:
         """Return the position of an operand of an operation that stands here."""
+        inner = self._replace(path=(*self.path, (operator, number)))
         if operator is RewriteOperator.UNION:
-            return self
+            return inner
         if operator is RewriteOperator.INTERSECTION:
-            return LeafPosition(self.negations, True, self.is_bannable)
-        return LeafPosition(self.negations + 1) if number else LeafPosition(self.negations, self.is_partial, True)
+            return inner._replace(is_partial=True)
+        return LeafPosition(self.negations + 1, path=inner.path) if number else inner._replace(is_bannable=True)
 
 
 class GrantEdge(NamedTuple):
@@ -115,12 +118,17 @@ class GrantGraph:
         return self._periods.get(row, ALWAYS)
 
     @property
+    def has_subject(self) -> bool:
+        """Whether the graph has only the branches that agree with the verdict for a subject."""
+        return self._checks is not None
+
+    @property
     def has_periods(self) -> bool:
         """Whether any relationship of the graph has a start or an end."""
         return bool(self._periods)
 
     async def build(self, root: Place) -> None:
-        """Read all that a place leads to. With a subject, the place must allow it."""
+        """Read all that a place leads to. With a subject, its outcome must be known; a denial leads to bans alone."""
         self._reach(root)
         # Times are read once for all levels. Another round is needed only if a pending link leads to new places.
         while self._permissions or self._relations or self._attributes:

@@ -8,8 +8,8 @@ from enum import Enum
 from typing import NamedTuple
 
 from ringward.model.expand import ExpandRequest
-from ringward.model.periods import Period
-from ringward.model.tuples import EntityRef, SubjectRef
+from ringward.model.periods import Forecast, Period
+from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +27,9 @@ class GrantsRequest(ExpandRequest):
     depth: int = 0
     beyond: str = ""
     page_version: str = ""
+
+
+NO_CHANGE = Forecast()
 
 
 class GrantEffect(Enum):
@@ -66,6 +69,8 @@ class Grant(NamedTuple):
         subject: None for a condition.
         period: When both the relationship and its chain hold. It has a start only if that is still to come.
         chain: None if no relationship lies between the permission and the grant.
+        is_end_unknown: Whether it may end before its period does.
+        remains: How long the subject's access would last without the relationship, unless that is required.
     """
 
     entity: EntityRef
@@ -77,16 +82,26 @@ class Grant(NamedTuple):
     period: Period
     chain: Chain | None
     is_required: bool = False
+    is_end_unknown: bool = False
+    remains: Forecast = NO_CHANGE
+
+    @property
+    def row(self) -> RelationTuple | None:
+        """The relationship; None for a condition."""
+        return self.subject and RelationTuple(*self.entity, self.name, *self.subject)
 
 
 class GrantList(NamedTuple):
     """All grants of a request, in an order that depends only on the schema and the data.
 
     Attributes:
+        grants: For a denied subject, these are the bans that apply to it.
         is_allowed: The verdict for the request's subject; None without one.
         entities: The keys of the entities whose rows decide the list.
+        forecast: How long the verdict holds.
     """
 
     grants: Sequence[Grant]
     is_allowed: bool | None
     entities: Collection[str]
+    forecast: Forecast = NO_CHANGE

@@ -30,7 +30,7 @@ type Grant struct {
 	Direct    bool       // Entity is the one that was asked about
 	Chain     []string   // the relationships that lead from there to Entity
 	StartsAt  *time.Time // the latest start of the relationship and its chain, if that is still to come
-	EndsAt    *time.Time // their earliest end
+	EndsAt    *time.Time // their earliest end; for a subject, also that of its membership or its access
 	Partial   bool       // it stands under an "and"
 	Bannable  bool       // it stands before a "not"
 	Required  bool       // the subject of [Client.GrantsOf] would lose access without this relationship

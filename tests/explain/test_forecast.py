@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ringward.engine import timeline
 from ringward.engine.decisions import ALLOWED, FAILED
 from ringward.engine.plan import Plan
-from ringward.explain import forecast
-from ringward.explain.explanation import EventKind, ExplainRequest, Forecast
+from ringward.explain.explanation import EventKind, ExplainRequest
 from ringward.explain.forecast import forecast_of
 from ringward.model.check import NO_CONTEXT, CheckRequest, Question, Verdict
-from ringward.model.periods import ALWAYS, Period, time_at
+from ringward.model.periods import ALWAYS, Forecast, Period, time_at
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.schema.compiler import compile_schema
 from ringward.storage.base import Changeset
@@ -111,14 +111,14 @@ async def test_denial_ends_when_all_pending_links_have_started():
 
 @pytest.mark.parametrize(("limit", "value", "until"), [("MAX_TIMES", 1, time_at(NOW + 10)), ("MAX_PENDING", 0, None)])
 async def test_forecast_is_incomplete_at_a_limit(monkeypatch, limit, value, until):
-    monkeypatch.setattr(forecast, limit, value)
+    monkeypatch.setattr(timeline, limit, value)
     rows = {OWNER: (None, 10), PARENT: (10, None), VIEWER: (), MEMBER: (), BLOCKED: (20, None)}
     found, events = await forecast_for(rows)
     assert (found, events) == (Forecast(until, is_complete=False), [])
 
 
 async def test_ends_that_cannot_matter_are_not_evaluated(monkeypatch):
-    monkeypatch.setattr(forecast, "MAX_TIMES", 1)
+    monkeypatch.setattr(timeline, "MAX_TIMES", 1)
     rows = {PARENT: (), **{f"folder:work#viewer@group:g{number}#member": (None, number) for number in range(1, 9)}}
     assert await forecast_for(rows, Verdict.DENIED) == (Forecast(), [])
     assert await forecast_for({**rows, VIEWER: (), MEMBER: ()}) == (Forecast(), [])

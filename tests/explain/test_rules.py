@@ -215,3 +215,25 @@ def test_a_grant_that_only_replaces_a_removed_one_is_not_missing():
     assert "add document:plan#viewer@user:ann" in {str(change) for one in proposals for change in one.changes}
     assert not any(one.missing for one in proposals)
     assert list(map(str, denial("zoe").request_change.missing)) == ["document:plan#viewer@user:zoe"]
+
+
+@pytest.mark.parametrize(
+    ("body", "download"),
+    [
+        ("context.data.used < quota", "viewer and fits(quota)"),
+        ("context.data.used < double(quota)", "viewer and fits(quota)"),
+        ("context.data.used >= quota", "viewer not fits(quota)"),
+    ],
+)
+def test_a_limit_that_is_not_set_is_named_so_and_no_request_is_proposed_to_stay_below_it(body, download):
+    schema = f"""
+    entity user {{}}
+    entity document {{ relation viewer @user  attribute quota integer  permission download = {download} }}
+    rule fits(quota integer) {{ {body} }}
+    """
+    given = {"data": "document:plan#viewer@user:ben", "schema": schema, "context": Context(data={"used": 5.0})}
+    unset = explained("user:ben download document:plan", **given)
+    assert "quota is not set (counts as 0), context.data.used = 5" in text_of(unset)
+    assert (unset.request_change, str(unset.proposals[0].changes[0])) == (None, "add document:plan$quota|integer:6")
+    used_up = explained("user:ben download document:plan", attributes=["document:plan$quota|integer:3"], **given)
+    assert advice(used_up)[1] == "now quota = 3, context.data.used = 5"

@@ -31,7 +31,7 @@ class Grant:
         direct: Whether ``entity`` is the one that was asked about.
         chain: The relationships that lead from there to ``entity``.
         starts_at: The latest start of the relationship and its chain, if that is still to come.
-        ends_at: Their earliest end.
+        ends_at: Their earliest end; with a subject, also that of its membership in the group, or of its access.
         partial: Whether it stands under an ``and``.
         bannable: Whether it stands before a ``not``.
         required: Whether the subject that was asked about would lose access without this relationship.

@@ -18,7 +18,7 @@ export type Grant<S extends Schema = Schema> = {
   chain: string[];
   /** The latest start of the relationship and its chain, if that is still to come. */
   startsAt?: Date;
-  /** Their earliest end. */
+  /** Their earliest end; with a subject, also that of its membership in the group, or of its access. */
   endsAt?: Date;
   /** Whether it stands under an `and`. */
   partial: boolean;

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED
-from ringward.engine.plan import Plan
+from ringward.engine.plan import Plan, cached_exclusions
 from ringward.explain.dependents import kind_of, place_of
 from ringward.explain.evaluation import ExplainEvaluation
 from ringward.explain.explanation import FactChange
@@ -25,7 +25,7 @@ from ringward.explain.members import (
 )
 from ringward.explain.rule_values import values_for
 from ringward.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
-from ringward.explain.witness import MAX_AT_ONCE, MAX_MEMBERS, cached_exclusions
+from ringward.explain.witness import MAX_AT_ONCE, MAX_MEMBERS
 from ringward.model.attributes import Attribute
 from ringward.model.check import Verdict
 from ringward.model.tuples import EntityRef, RelationTuple

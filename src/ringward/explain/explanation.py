@@ -11,7 +11,7 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute
 from ringward.model.check import CheckRequest, Question, Verdict
 from ringward.model.history import Author, HistoryEntry
-from ringward.model.periods import Period
+from ringward.model.periods import Forecast, Period
 from ringward.model.tuples import WILDCARD, EntityRef, RelationTuple, SubjectRef
 
 Fact = RelationTuple | Attribute
@@ -21,6 +21,9 @@ CONTEXT_DATA = "context.data"
 
 MISSING = "missing"
 """Stands for a value that the request lacks. A string would be in quotes."""
+
+NOT_SET = "not set"
+"""How the text of an attribute without a value begins, in ``Step.values``."""
 
 
 def entities_in(fact: Fact) -> Sequence[EntityRef]:
@@ -177,18 +180,6 @@ class Event(NamedTuple):
     time: datetime
     author: Author | None = None
     until: datetime | None = None
-
-
-class Forecast(NamedTuple):
-    """How long an answer holds if nothing is written.
-
-    Attributes:
-        until: None if no start or end changes the answer.
-        is_complete: False if the answer is only known to hold up to ``until``, or only now if that is None.
-    """
-
-    until: datetime | None = None
-    is_complete: bool = True
 
 
 class UnknownId(NamedTuple):

@@ -92,6 +92,11 @@ class RuleResult:
         zeros = {name: kind.zero for name, kind in self.call.rule.parameters.items()}
         return zeros | {one.name: one.value.value for one in self.attributes}
 
+    @property
+    def unset(self) -> set[str]:
+        """The arguments whose attributes have no value."""
+        return {*self.call.arguments} - {one.name for one in self.attributes}
+
 
 @dataclass(frozen=True, slots=True)
 class AnyOf:

@@ -18,11 +18,13 @@ from ringward.explain.explanation import FactChange
 from ringward.explain.members import Members, Place, RuleResult, StoredFact
 from ringward.explain.rule_results import may_have_result
 from ringward.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
+from ringward.model.attributes import INT32_MAX, AttributeKind
 from ringward.model.errors import AuthzError, LimitExceeded
 from ringward.model.tuples import EntityRef
 from ringward.schema.rules.cel_tree import tree_of
 
 _MAX_CANDIDATES = 6
+_HIGH_LIMITS = {AttributeKind.INTEGER: INT32_MAX, AttributeKind.DOUBLE: float(INT32_MAX)}
 _HAS = re.compile(r"\bhas\b")
 
 
@@ -107,11 +109,23 @@ class _RequestLeaves(ChangeLeaves):
             self._is_possible[key] = _depends_on_request(rule) and may_have_result(
                 tree_of(rule.call.rule.checked_expr), rule.values, wanted=wanted
             )
-        if not self._is_possible[key]:
+        if not self._is_possible[key] or self._lacks_limit(rule, wanted=wanted):
             return IMPOSSIBLE
         result = _WantedResult(rule.entity, rule.name, wanted)
         self.rules[result] = rule
         return (frozenset((result,)),)
+
+    def _lacks_limit(self, rule: RuleResult, *, wanted: bool) -> bool:
+        """Return whether the request only exceeds a limit that is not set, as in ``context.data.used < quota``.
+
+        The attribute then counts as 0, and staying below that is no remedy. Setting the attribute is.
+        """
+        parameters = rule.call.rule.parameters
+        limits = {name: _HIGH_LIMITS[parameters[name]] for name in rule.unset if parameters[name] in _HIGH_LIMITS}
+        with suppress(AuthzError):
+            rules = self._members.evaluation.overlay.rules
+            return bool(limits) and rules.holds(rule.call.rule, {**rule.values, **limits}) == wanted
+        return False
 
 
 def _depends_on_request(result: RuleResult) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from ringward.engine.decisions import ALLOWED, DENIED, FAILED, Outcome
-from ringward.explain.explanation import Evidence, Step
+from ringward.explain.explanation import NOT_SET, Evidence, Step
 from ringward.explain.members import (
     AllOf,
     AnyOf,
@@ -149,7 +149,10 @@ class Steps:
     def of_rule(self, rule: RuleResult, *, is_excluded: bool = False) -> Step:
         """Return the step of a rule call, with the values that it read."""
         line = self._lines["", rule.call.rule.name]
-        arguments = [(name, value_text(value)) for name, value in rule.values.items()]
+        arguments = [
+            (name, f"{NOT_SET} (counts as {value_text(value)})" if name in rule.unset else value_text(value))
+            for name, value in rule.values.items()
+        ]
         contextual = self._members.evaluation.overlay.attributes
         return Step(
             entity=rule.entity,

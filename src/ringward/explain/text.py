@@ -10,6 +10,7 @@ from typing import NamedTuple
 from ringward.explain.explanation import (
     CONTEXT_DATA,
     MISSING,
+    NOT_SET,
     Effect,
     Event,
     EventKind,
@@ -129,7 +130,9 @@ def _lifts_text(proposal: Proposal) -> str:
 
 
 def _values_text(step: Step) -> str:
-    return ", ".join(f"{name} is {MISSING}" if text == MISSING else f"{name} = {text}" for name, text in step.values)
+    return ", ".join(
+        f"{name} {'is' if text.startswith((MISSING, NOT_SET)) else '='} {text}" for name, text in step.values
+    )
 
 
 def _replaced_times(fact: Fact, period: Period, *, is_named: bool) -> str:

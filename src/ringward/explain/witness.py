@@ -8,7 +8,7 @@ from itertools import islice
 from typing import cast
 
 from ringward.engine.decisions import ALLOWED, DENIED, Outcome
-from ringward.engine.plan import Plan
+from ringward.engine.plan import cached_exclusions
 from ringward.explain.explanation import Fact
 from ringward.explain.members import (
     AllOf,
@@ -26,7 +26,6 @@ from ringward.explain.members import (
 from ringward.explain.search import IMPOSSIBLE, NOTHING_NEEDED, FactSet, Search, Sets
 from ringward.model.check import Verdict
 from ringward.model.errors import LimitExceeded
-from ringward.schema.restrictions import Exclusions, exclusions_of
 
 MAX_MEMBERS = 5_000
 """The limit on the relations and permissions that one explanation reads; each takes about 10 µs."""
@@ -191,15 +190,6 @@ async def _is_enough(members: Members, place: Place, facts: FactSet) -> bool:
         return True
     answer = await evaluation.reduced_to(_facts(facts)).answer_about(place)
     return answer.outcome is Verdict.ALLOWED
-
-
-def cached_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
-    """Return the exclusions of a member, given as (entity type, name); the plan caches them."""
-    return plan.derived(_find_exclusions, member)
-
-
-def _find_exclusions(plan: Plan, member: tuple[str, str]) -> Exclusions:
-    return exclusions_of(plan.schema, [member])
 
 
 def _all_facts(members: Members) -> Iterable[Fact]:

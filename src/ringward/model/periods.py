@@ -78,6 +78,18 @@ class Period(NamedTuple):
 ALWAYS = Period()
 
 
+class Forecast(NamedTuple):
+    """How long an answer holds if nothing is written.
+
+    Attributes:
+        until: None if no start or end changes the answer.
+        is_complete: False if the answer is only known to hold up to ``until``, or only now if that is None.
+    """
+
+    until: datetime | None = None
+    is_complete: bool = True
+
+
 class Relationship(NamedTuple):
     """A relationship with its times, as commands, files and feeds read and write it.
 

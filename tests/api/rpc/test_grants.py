@@ -123,6 +123,7 @@ async def test_a_subject_gets_the_grants_that_give_it_access_and_learns_which_it
     ]
     denied = await shared.call("Grants.List", grants_request("folder:c#view", "user:eve"))
     assert (denied.can, [*denied.grants]) == (base_pb2.CHECK_RESULT_DENIED, [])
+    assert [*map(line_of, denied.bans)] == [ALL[2]]
 
     # The second grant holds only through the first.
     await shared.write("folder:x#viewer@user:ann", "folder:x#viewer@folder:y#viewer", "folder:y#viewer@folder:x#viewer")

@@ -62,3 +62,14 @@ def test_exit_codes_tell_nothing_from_denied_from_wrong(shared):
         (["folder:0"], "such as document:plan#view"),
     ):
         assert hint in shared(*words, code=2).stderr
+
+
+def test_a_subject_sees_its_ban_or_how_long_its_access_would_remain(shared):
+    denied = shared("folder:0#view", "--subject", "user:eve", code=1)
+    assert (denied.stdout, denied.stderr.splitlines()[1]) == (
+        "",
+        "ban  folder:2#banned@user:eve  via folder:1 > folder:2",
+    )
+    given = ("--with", "folder:6$public|boolean:false", "--with", "folder:1#viewer@user:ann")
+    *_, inherited = shared("folder:0#view", "--subject", "user:ann", *given).output.splitlines()
+    assert inherited.endswith("via folder:1, bannable, without it access ends 2099-01-01T00:00:00Z")

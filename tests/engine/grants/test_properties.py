@@ -17,7 +17,7 @@ from ringward.engine.grants.values import GrantEffect, GrantsRequest
 from ringward.engine.plan import Plan
 from ringward.model.check import Question
 from ringward.model.errors import ExclusionCycle, RuleFailed
-from ringward.model.periods import ALWAYS, Period
+from ringward.model.periods import ALWAYS, Forecast, Period, time_at
 from ringward.model.tuples import EntityRef, RelationTuple, SubjectRef
 from ringward.schema.compiled import (
     Arrow,
@@ -91,6 +91,7 @@ class Reference:
 
     naive: NaiveEvaluator
     subject: SubjectRef | None = None
+    is_denied: bool = False
 
     def __post_init__(self):
         self.found = set()  # row or condition, effect, partial, bannable
@@ -112,7 +113,7 @@ class Reference:
             self.opaque.update([held] if held.relation else ())
             if self.subject is None and held[1:] == ("*", "") and held.type not in self.naive._wildcards(place):
                 self.links.add(RelationTuple(*place, *held))  # no wildcard, so it is left out
-            elif self.subject is None or (role[0] is not BAN and self._includes(place, held)):
+            elif self.subject is None or (self._holds(role) and self._includes(place, held)):
                 self.found.add((RelationTuple(*place, *held), *role))
 
     def _includes(self, place, held):
@@ -121,8 +122,12 @@ class Reference:
         is_wildcard = held.id == "*" and held.type in self.naive._wildcards(place)
         return held == self.subject or (is_wildcard and (held.type, "") == (self.subject.type, self.subject.relation))
 
+    def _holds(self, role):
+        """Whether the rows of a role agree with the subject's verdict if they hold."""
+        return (role[0] is BAN) == self.is_denied
+
     def _agrees(self, place, rewrite, role):
-        wanted = DENIED if role[0] is BAN else ALLOWED
+        wanted = ALLOWED if self._holds(role) else DENIED
         return self.subject is None or self.naive._rewrite(rewrite, place, self.subject, Path()) == wanted
 
     def _rewrite(self, place, rewrite, effect, is_partial, is_bannable):
@@ -150,12 +155,12 @@ class Reference:
     def _condition(self, place, leaf, role):
         if isinstance(leaf, SubjectArrow):
             self.opaque.update((leaf.type, one, leaf.name) for one in IDS)
-        if self.subject is None or role[0] is not BAN:
+        if self.subject is None or self._holds(role):
             self.found.add(((*place[:2], text_of(leaf)), *role))
 
     @classmethod
-    def of(cls, naive, place, subject=None):
-        reference = cls(naive, subject)
+    def of(cls, naive, place, subject=None, *, is_denied=False):
+        reference = cls(naive, subject, is_denied)
         reference.member(place, GRANT, False, False)
         return reference
 
@@ -182,14 +187,31 @@ def assert_same_entries(grants, reference):
         assert any((key, effect, *flags) in listed for flags in product({False, is_partial}, {False, is_bannable}))
 
 
-def assert_chains_and_periods(grants, entity, naive):
-    for grant in grants:
+def change_of(naive, question):
+    """When an answer first changes, and whether it is then known, as a forecast says it."""
+    outcomes = {time: replace(naive, time=time).outcome(question) for time in TIMES}
+    time = next((time for time in TIMES if outcomes[time] != outcomes[START]), None)
+    return Forecast(time and time_at(time), outcomes.get(time) != FAILED)
+
+
+def assert_chains_and_periods(found, question, naive):
+    entity = question.entity
+    for grant in found.grants:
         links = [*map(RelationTuple.parse, grant.chain.links() if grant.chain else ())]
         assert [link.entity for link in links] + [grant.entity] == [entity] + [link.subject_entity for link in links]
         stored = [row for row in (*links, key_of(grant)) if row not in naive.context.tuples and len(row) > 3]
-        for time in TIMES:
-            assert grant.period.holds_at(time) == all(naive.periods[row].holds_at(time) for row in stored)
-    entries = [(key_of(each), *each[3:7]) for each in grants]
+        changes = [change_of(naive, question)] if found.is_allowed else []
+        if question.subject and grant.subject and grant.subject.relation:
+            changes += [change_of(naive, Question(EntityRef(*grant.subject[:2]), grant.subject[2], question.subject))]
+        elif question.subject and grant.name.startswith("@"):
+            own = EntityRef(*question.subject[:2])
+            changes += [change_of(naive, Question(own, grant.name.partition(".")[2], question.subject))]
+        ends = [each.until for each in changes if each.until and each.is_complete]
+        for time in () if grant.is_end_unknown else TIMES:
+            holds = all(naive.periods[row].holds_at(time) for row in stored)
+            assert grant.period.holds_at(time) == (holds and all(time_at(time) < end for end in ends))
+        assert not grant.is_end_unknown or not all(each.is_complete for each in changes)
+    entries = [(key_of(each), *each[3:8]) for each in found.grants]
     assert len(set(entries)) == len(entries)
 
 
@@ -225,14 +247,20 @@ def verify_all(grants, naive, place, seen):
 def verify_subject(found, everything, naive, question, seen):
     place = (*question.entity, question.permission)
     assert found.is_allowed == (naive.outcome(question) == ALLOWED)
-    assert_same_entries(found.grants, Reference.of(naive, place, question.subject))
+    assert_same_entries(found.grants, Reference.of(naive, place, question.subject, is_denied=not found.is_allowed))
+    # A forecast for a denial skips the ends of grants, and so does not see a check that then fails.
+    assert found.forecast == change_of(naive, question) or not change_of(naive, question).is_complete
     if not found.is_allowed:
-        assert not found.grants
+        assert all(each.effect is BAN for each in found.grants)
+        seen["banned user"] += bool(found.grants)
         return
     for grant in found.grants:
         assert grant.period.holds_at(START)
         is_needed = grant.subject and without(naive, {key_of(grant)}).outcome(question) != ALLOWED
         assert grant.is_required == bool(is_needed)
+        if grant.subject and not is_needed:
+            assert grant.remains == change_of(without(naive, {key_of(grant)}), question)
+            seen["remains for a time"] += grant.remains != found.forecast
     # The listed grants are enough: all other grants and exceptions can go at once.
     bans = {key_of(each) for each in everything if each.effect is BAN}
     others = {*map(key_of, everything)} - {*map(key_of, found.grants)} - bans
@@ -252,6 +280,7 @@ def verify_subject(found, everything, naive, question, seen):
 KINDS = {
     *("grant", "ban", "exception", "pending", "cycle", "several periods", "failed check"),
     *("partial user", "bannable user", "excepted user", "wildcard", "needless", "required among several"),
+    *("banned user", "remains for a time"),
 }
 _tenants = map("t{}".format, count())
 
@@ -270,7 +299,7 @@ async def verify(store, case, periods, seen):
         request = GrantsRequest(tenant, entity, place[2], context=case.context, subject=subject, depth=1000)
         schedule = ScheduleReads(store.keys, store.schedule)
         found = await list_grants(reader, plan, snapshot, request, schedule=schedule, memory=memory)
-        assert_chains_and_periods(found.grants, entity, naive)
+        assert_chains_and_periods(found, Question(entity, place[2], subject), naive)
         return found
 
     places = [(kind, "a", name) for kind in TYPES for name in PERMISSIONS[:2]]

@@ -52,14 +52,20 @@ class GrantService:
         )
 
         async def take(grants: Sequence[Grant]) -> int:
-            await ResponseSpace().add(response.grants, grants, _GrantFiller(wanted.entity).fill)
-            return len(response.grants)
+            # Only a denied subject has bans. Its ``grants`` stay empty, since callers may take any of them for access.
+            are_bans = wanted.subject and grants and grants[0].effect is GrantEffect.BAN
+            field = response.bans if are_bans else response.grants
+            await ResponseSpace().add(field, grants, _GrantFiller(wanted.entity).fill)
+            return len(field)
 
         schedule = ScheduleReads(self._storage.keys, self._storage.schedule)
         size = min(request.size, MAX_ITEMS)
         page = await self._invoker.lookups.grants(wanted, at, size=size, take=take, schedule=schedule)
         if page.is_allowed is not None:
             response.can = RESULTS[Verdict.ALLOWED if page.is_allowed else Verdict.DENIED]
+        if page.forecast.until:
+            response.until.FromDatetime(page.forecast.until)
+        response.until_unknown = not page.forecast.is_complete
         if page.beyond:
             response.continuous_token = PageCursor(response.snap_token, response.schema_version, page.beyond).token
         return response
@@ -74,7 +80,9 @@ class _GrantFiller:
         self._shared = pb.Grant()
 
     def fill(self, message: pb.Grant, grant: Grant) -> None:
-        entity, name, subject, effect, is_partial, is_bannable, period, chain, is_required = grant
+        entity, name, subject, effect, is_partial, is_bannable, period, chain, is_required, is_end_unknown, remains = (
+            grant
+        )
         # Chains are compared by identity, since equality would follow them to their ends.
         if (key := (entity, name, effect, is_partial, is_bannable, id(chain))) != self._last:
             self._last = key
@@ -87,6 +95,12 @@ class _GrantFiller:
             fill_period(message, period)
         if is_required:
             message.required = True
+        if is_end_unknown:
+            message.end_unknown = True
+        if remains.until:
+            message.remains_until.FromDatetime(remains.until)
+        if not remains.is_complete:
+            message.remains_unknown = True
 
     def _shared_part(self, grant: Grant) -> pb.Grant:
         shared = pb.Grant(

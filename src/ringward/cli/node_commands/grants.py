@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 import click
+from google.protobuf.timestamp_pb2 import Timestamp
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm
@@ -15,8 +16,9 @@ from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import list_output_option, print_list
 from ringward.cli.node_commands.questions import DENIED, context_of, question_options
 from ringward.cli.terminal import say_line
-from ringward.convert import context_to_proto, entity_from_proto, period_from_proto, subject_from_proto
+from ringward.convert import context_to_proto, entity_from_proto, period_from_proto, subject_from_proto, time_from_proto
 from ringward.model.errors import InvalidRequest
+from ringward.model.periods import text_of_time
 from ringward.model.tuples import SubjectRef
 from ringward.proto.base.v1 import base_pb2
 from ringward.proto.ringward.v1.grants_pb2 import Grant, ListGrantsRequest, ListGrantsResponse
@@ -65,6 +67,9 @@ def grants(node: NodeClient, asked: SubjectRef, subject: SubjectRef | None, outp
       partial    it stands under an `and`, so it is not enough alone
       bannable   it stands before a `not`, so it can be overruled
       required   without it, the subject would lose access
+      until      its end, or that of its chain; with --subject also that of a membership, or of the access
+
+    If the subject is denied, the bans that apply to it go to standard error.
     """  # noqa: D301 - click needs the character
     request = ListGrantsRequest(
         tenant_id=node.tenant,
@@ -82,7 +87,13 @@ def grants(node: NodeClient, asked: SubjectRef, subject: SubjectRef | None, outp
     text = partial(_line, widths=_widths(found))
     print_list(found, text=text, value=to_object, output=output, state=partial(state_fields, node))
     if listed[0].can == base_pb2.CHECK_RESULT_DENIED:
-        say_line(f"{asked}@{subject} is denied; `ringward explain` says why", is_error=True)
+        until = (
+            f" until {_time(listed[0].until)}" if listed[0].HasField("until") and not listed[0].until_unknown else ""
+        )
+        say_line(f"{asked}@{subject} is denied{until}; `ringward explain` says why", is_error=True)
+        bans = [ban for page in listed for ban in page.bans]
+        for line in map(partial(_line, widths=_widths(bans)), bans):
+            say_line(line, is_error=True)
         raise click.exceptions.Exit(DENIED)
 
 
@@ -101,7 +112,17 @@ def _line(grant: Grant, widths: tuple[int, int]) -> str:
         notes.insert(0, f"via {' > '.join(entities)}")
     if period := str(period_from_proto(grant)):
         notes.append(period)
+    if grant.end_unknown:
+        notes.append("may end earlier" if grant.HasField("ends_at") else "end unknown")
+    if grant.remains_unknown:
+        notes.append("without it the end of access is unknown")
+    elif grant.HasField("remains_until"):
+        notes.append(f"without it access ends {_time(grant.remains_until)}")
     return f"{_effect(grant):{widths[0]}}  {_source(grant):{widths[1]}}  {', '.join(notes)}"
+
+
+def _time(time: Timestamp) -> str:
+    return text_of_time(time_from_proto(time))
 
 
 def _effect(grant: Grant) -> str:
