@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
-from ringward.model.history import HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.history import ANONYMOUS_CALLER, HistoryEntry, HistoryFilter, ItemKind
 from ringward.storage.history.entries import (
     COLUMNS,
     IS_HIDDEN,
@@ -99,6 +99,8 @@ class HistoryScan:
         self._tests = [f"{KIND} IN ({', '.join(f'{kind:d}' for kind in sorted(where.kinds))})"] if where.kinds else []
         if where.relation:
             self._tests.append(f"kind <= {ItemKind.ATTRIBUTE:d}")  # the column also holds versions and bundle names
+        if where.is_anonymous:
+            self._tests.append(f"caller IN ('', '{ANONYMOUS_CALLER}')")
         if where.is_deletion is not None:
             self._tests.append(f"{'' if where.is_deletion else 'NOT '}(is_deletion OR {KIND} = {ItemKind.ERASURE:d})")
         self._turns_taken = 0

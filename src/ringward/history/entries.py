@@ -9,7 +9,7 @@ from ringward.convert import attribute_to_proto, period_to_proto, time_from_prot
 from ringward.history.renamed import RenamedHistory
 from ringward.model.attributes import Attribute
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
-from ringward.model.history import UNDO_BUNDLE, Author, HistoryEntry, HistoryFilter, ItemKind
+from ringward.model.history import ANONYMOUS_CALLER, UNDO_BUNDLE, Author, HistoryEntry, HistoryFilter, ItemKind
 from ringward.model.tuples import RelationTuple
 from ringward.proto.ringward.v1 import insight_pb2 as pb
 from ringward.storage.base import Storage
@@ -88,9 +88,7 @@ def _filter_of(request: pb.HistoryRequest) -> HistoryFilter:
     entity_type, entity_id = _type_and_id("entity", request.entity)
     subject, _, subject_relation = request.subject.partition("#")
     subject_type, subject_id = _type_and_id("subject", subject)
-    involving = _type_and_id("involving", request.involving) if request.involving else None
-    if involving and not involving[1]:
-        raise InvalidRequest(f"involving: expected TYPE:ID, got {request.involving!r}", ErrorCode.VALIDATION)
+    involving = _type_and_id("involving", request.involving, needs_id=True) if request.involving else None
     if unknown := [kind for kind in request.kinds if kind not in set(map(int, ItemKind))]:
         raise InvalidRequest(f"kinds: {unknown[0]} is not a kind of item", ErrorCode.VALIDATION)
     return HistoryFilter(
@@ -101,7 +99,8 @@ def _filter_of(request: pb.HistoryRequest) -> HistoryFilter:
         subject_id=subject_id,
         subject_relation=subject_relation,
         involving=involving,
-        caller=request.caller,
+        caller="" if request.caller == ANONYMOUS_CALLER else request.caller,
+        is_anonymous=request.caller == ANONYMOUS_CALLER,
         request_id=request.request_id,
         kinds=frozenset(map(ItemKind, request.kinds)),
         is_deletion=_DELETIONS.get(request.operation),
@@ -110,8 +109,9 @@ def _filter_of(request: pb.HistoryRequest) -> HistoryFilter:
     )
 
 
-def _type_and_id(field: str, text: str) -> tuple[str, str]:
+def _type_and_id(field: str, text: str, *, needs_id: bool = False) -> tuple[str, str]:
     type_, colon, id_ = text.partition(":")
-    if "#" in text or (colon and not (type_ and id_)):
-        raise InvalidRequest(f"{field}: expected TYPE or TYPE:ID, got {text!r}", ErrorCode.VALIDATION)
+    if "#" in text or ((colon or needs_id) and not (type_ and id_)):
+        expected = "TYPE:ID, such as user:ann" if needs_id else "TYPE or TYPE:ID"
+        raise InvalidRequest(f"{field}: expected {expected}, got {text!r}", ErrorCode.VALIDATION)
     return type_, id_

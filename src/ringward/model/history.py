@@ -37,6 +37,9 @@ UNKNOWN_AUTHOR = Author()
 SCHEDULE_AUTHOR = Author("(schedule)")
 """The author of the starts and ends of timed relationships."""
 
+ANONYMOUS_CALLER = "anonymous"
+"""How the console shows an empty caller, and how a filter names it."""
+
 RENAME_CALLER = "(rename)"
 """The caller in the entries of the rows that a rename copies or deletes; their request id is the schema version."""
 
@@ -87,6 +90,7 @@ class HistoryFilter:
     Attributes:
         relation: Also matches the name of an attribute.
         other_relations: Further names that match in place of ``relation``.
+        is_anonymous: Select the entries whose caller is empty or ``ANONYMOUS_CALLER``.
         is_deletion: None selects both writes and deletions.
         since: The earliest time, inclusive.
         until: The latest time, inclusive.
@@ -107,6 +111,7 @@ class HistoryFilter:
     since: datetime | None = None
     until: datetime | None = None
     other_relations: frozenset[str] = frozenset()
+    is_anonymous: bool = False
 
 
 def means_text(bundle: str) -> str:

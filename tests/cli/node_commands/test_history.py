@@ -74,3 +74,10 @@ def test_every_command_that_writes_takes_a_reason(ringward, run, address, tmp_pa
 def test_bad_input_is_refused(ringward, words, message):
     assert message in ringward(*words, code=2).stderr
     assert items(ringward, "document") == []
+
+
+def test_filters_find_what_the_console_shows_or_say_why_not(ringward):
+    ringward("data", "write", PLAN)
+    assert items(ringward, "user:ann", "--caller", "anonymous") == [PLAN]
+    assert items(ringward, "user:ann", "--caller", "nobody") == []
+    assert "'ann' is taken for a type; write an id as TYPE:ann" in ringward("history", "--subject", "ann").stderr

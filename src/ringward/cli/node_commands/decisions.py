@@ -14,7 +14,7 @@ from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.node_commands.command import FAILED, ClientCommand
 from ringward.cli.node_commands.explain import say_explanation
 from ringward.cli.node_commands.output import output_option, print_each, print_one
-from ringward.cli.node_commands.warnings import warn_of_wildcards
+from ringward.cli.node_commands.warnings import warn_of_unknown_types, warn_of_wildcards
 from ringward.cli.terminal import give_up, say, say_line, warn
 from ringward.model.errors import InvalidRequest
 from ringward.model.times import WrittenTime
@@ -118,6 +118,7 @@ def _search(
         # Following never ends, so the warnings come first, and the output cannot be one JSON list.
         _warn_of_other_nodes(node)
         _warn_of_sampling(node, request)
+        warn_of_unknown_types(node, request.subject, request.entity)
         if any(map(wildcard_note, equal.values())) and not _has_records(node, request):
             warn_of_wildcards(*equal.values())
         output = "jsonl" if output == "json" else output
@@ -132,6 +133,7 @@ def _search(
 
     if not print_each(found(), text=_line_of, value=_value_of, output=output):
         warn_of_wildcards(*equal.values())
+        warn_of_unknown_types(node, request.subject, request.entity)
     _warn_of_other_nodes(node)
     # If no allowed check was found, sampling may be the reason.
     if base_pb2.CHECK_RESULT_ALLOWED not in results:

@@ -14,7 +14,7 @@ from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TIME, UNTIL
 from ringward.cli.node_commands.command import ClientCommand
 from ringward.cli.node_commands.output import output_option, print_each
-from ringward.cli.node_commands.warnings import warn_of_wildcards
+from ringward.cli.node_commands.warnings import warn_of_unknown_types, warn_of_wildcards
 from ringward.cli.terminal import say_line, warn
 from ringward.convert import period_from_proto, tuple_from_proto
 from ringward.model.errors import InvalidRequest
@@ -49,7 +49,7 @@ Examples:
 @click.option("--entity", default="", metavar="TYPE[:ID]", help="Only changes of this entity.")
 @click.option("--subject", default="", metavar="TYPE[:ID][#RELATION]", help="Only relationships with this subject.")
 @click.option("--relation", default="", metavar="NAME", help="Only this relation or attribute.")
-@click.option("--caller", default="", metavar="NAME", help="Only changes by this key or token subject.")
+@click.option("--caller", default="", metavar="NAME", help="Only changes by this key or token subject, or `anonymous`.")
 @click.option("--request-id", default="", metavar="ID", help="Only changes by the call with this x-request-id.")
 @click.option("--kind", "kinds", multiple=True, type=click.Choice([*_KINDS]), help="May be repeated.")
 @click.option("--written", "operation", flag_value="WRITE", help="Only writes, such as grants.")
@@ -84,6 +84,7 @@ def history(node: NodeClient, limit: int | None, output: str, **given: Any) -> N
         warn_of_wildcards(
             *(given[name] for name in ("pattern", "entity", "subject", "relation", "caller", "request_id"))
         )
+        warn_of_unknown_types(node, request.involving, request.entity, request.subject)
     if not count and output == "text":
         say_line(f"no matching changes in the history of tenant {node.tenant!r}", style="dim", is_error=True)
     elif next(entries, None):

@@ -51,6 +51,22 @@ def warn_of_wildcards(*filters: object) -> None:
             return
 
 
+def warn_of_unknown_types(node: NodeClient, *filters: str) -> None:
+    """Warn of the first of these filters, given as ``TYPE[:ID]``, whose type the latest schema lacks.
+
+    It is no error, since logs also have types of earlier schemas.
+    """
+    with suppress(CallFailed, InvalidSchema):
+        latest = read_latest_version(node) if any(filters) else None
+        types = compile_schema(latest.text).entities if latest else {}
+        for text in filter(None, filters if types else ()):
+            name, colon, _ = text.partition("#")[0].partition(":")
+            if name not in types:
+                advice = "" if colon else f". {name!r} is taken for a type; write an id as TYPE:{name}"
+                warn(f"the schema has no type {name!r}{advice}")
+                return
+
+
 def unmatched_wildcards(node: NodeClient, patterns: Sequence[DataPattern]) -> list[DataPattern]:
     """Return the first pattern with a % or a * that matches nothing now, as a list of at most one.
 
