@@ -1,11 +1,12 @@
 // The frame of the console: navigation, the tenant, the key, and the view that the address names.
 import { type FunctionComponent, render } from "preact";
 import { useEffect } from "preact/hooks";
-import { ApiError, call, changeKey, hasKey, hasStatus, Status, tenantPath } from "./api";
+import { ApiError, call, changeKey, hasKey, hasStatus, Status } from "./api";
 import { useLoad } from "./loading";
 import { Tabs } from "./parts/layout";
 import { Await, Notice, OwnTenants, SignIn } from "./parts/states";
 import { go, href, PAST_VIEWS, type Route, useRoute } from "./route";
+import { latestVersion } from "./schema";
 import { Access } from "./views/access";
 import { Cluster } from "./views/cluster";
 import { Decisions } from "./views/decisions";
@@ -131,7 +132,7 @@ async function listTenants(signal: AbortSignal): Promise<Tenants> {
   try {
     const { tenant_ids: ids } = await call<{ tenant_ids: string[] }>("backup/list-tenants", { page_size: 100 }, signal);
     const other = ids.find((id) => id !== DEFAULT_TENANT);
-    const prefersDefault = ids.includes(DEFAULT_TENANT) && (!other || (await hasSchema(DEFAULT_TENANT, signal)));
+    const prefersDefault = ids.includes(DEFAULT_TENANT) && (!other || (await latestVersion(DEFAULT_TENANT, signal)));
     return { ids, first: prefersDefault ? DEFAULT_TENANT : other, patterns: [] };
   } catch (error) {
     if (!(error instanceof ApiError && error.code === Status.forbidden)) throw error;
@@ -139,11 +140,6 @@ async function listTenants(signal: AbortSignal): Promise<Tenants> {
     const ids = patterns.filter((pattern) => !pattern.endsWith("*"));
     return { ids, first: ids[0] ?? (patterns.includes("*") ? DEFAULT_TENANT : undefined), patterns };
   }
-}
-
-async function hasSchema(tenant: string, signal: AbortSignal): Promise<boolean> {
-  const head = await call<{ schema_version: string }>(tenantPath(tenant, "backup/read-tenant"), {}, signal);
-  return head.schema_version !== "";
 }
 
 function NotFound() {

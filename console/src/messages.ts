@@ -125,6 +125,8 @@ export interface Forecast {
 
 /** The text of a value that a rule looked for in vain. */
 export const MISSING_VALUE = "missing";
+/** How the text of an attribute without a value begins. */
+export const NOT_SET = "not set";
 
 export interface Step {
   entity: Ref;
@@ -170,10 +172,15 @@ export interface ListedGrant {
   partial: boolean;
   bannable: boolean;
   required: boolean;
+  end_unknown: boolean;
+  remains_until: string | null;
+  remains_unknown: boolean;
 }
 
-export interface GrantsPage extends Paged {
+export interface GrantsPage extends Paged, Forecast {
   grants: ListedGrant[];
+  /** Those that apply to a denied subject. */
+  bans: ListedGrant[];
   can: string;
   schema_version: string;
 }

@@ -17,6 +17,11 @@ export async function readEntities(tenant: string, version: string, signal: Abor
   return new Map(Object.entries(schema.entity_definitions).sort(([a], [b]) => a.localeCompare(b)));
 }
 
+/** The id of the tenant's latest schema version; empty if it has none. */
+export async function latestVersion(tenant: string, signal: AbortSignal): Promise<string> {
+  return (await call<{ schema_version: string }>(tenantPath(tenant, "backup/read-tenant"), {}, signal)).schema_version;
+}
+
 /** A page of versions, newest first, with their texts as people should read them. */
 export function listVersions(tenant: string, token: string, signal: AbortSignal, version = "") {
   const body = { continuous_token: token, version, readable: true };

@@ -99,11 +99,11 @@ async def test_a_subject_sees_whether_removing_a_grant_would_end_its_access(visi
     await expect(cells(page, "team:dev").last).to_have_text("Access ends")
 
 
-@pytest.mark.parametrize("name", ["eve", "gus", "stranger"])
-async def test_a_denied_subject_has_no_grants(visit, page, name):
+@pytest.mark.parametrize(("name", "effects"), [("eve", ["Ban"]), ("gus", []), ("stranger", [])])
+async def test_a_denied_subject_has_its_bans_and_no_grants(visit, page, name, effects):
     await visit(f"{PLAN}&subject=user:{name}")
     await expect(page.get_by_role("status")).to_contain_text(f"user:{name} does not have view on doc:plan")
-    await expect(rows(page)).to_have_count(0)
+    await expect(column(page, "Effect")).to_have_text(effects)
 
 
 async def test_wildcards_and_conditions_are_in_words(visit, page):

@@ -12,11 +12,11 @@ export function Age({ of }: { of: Live<unknown> }) {
 }
 
 /** For a list that is followed, above its rows. Those stay, since they are records of the past. */
-export function NotLive({ list }: { list: Live<unknown> }) {
+export function NotLive({ list, noun = "entries" }: { list: Live<unknown>; noun?: string }) {
   if (!list.problem || list.error) return null;
   return (
     <p class="banner warn" role="alert">
-      The newest entries may be missing. {list.problem} The console keeps asking.
+      The newest {noun} may be missing. {list.problem} The console keeps asking.
     </p>
   );
 }

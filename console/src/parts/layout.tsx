@@ -151,7 +151,7 @@ export function FactCode({ fact, named }: { fact: Fact; named?: string }) {
   );
 }
 
-const BUILT_IN_CALLERS = new Map([
+export const BUILT_IN_CALLERS = new Map([
   ["", "anonymous"],
   [SCHEDULE, "the schedule"],
   [RENAME, "a rename"],

@@ -7,12 +7,13 @@ import { useLoad, usePages } from "../loading";
 import { ALLOWED, type ClusterState, DENIED, type Decision } from "../messages";
 import { type CsvFile, Download, type Progress } from "../parts/download";
 import { Choice, Field, Form, requireOption } from "../parts/fields";
+import { FilterHints } from "../parts/filters";
 import { LiveSwitch, NotLive } from "../parts/freshness";
 import { Card, Id, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
 import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
-import { useSuggestions } from "../schema";
+import { type Entities, useSuggestions } from "../schema";
 
 type Logged = { decision: Decision | null };
 
@@ -29,7 +30,7 @@ const RESULTS: [string, string][] = [
 
 export function Decisions(route: Route) {
   const { tenant, params } = route;
-  const { refs, members, version } = useSuggestions(tenant);
+  const { refs, members, entities, version } = useSuggestions(tenant);
   return (
     <>
       <Form params={params} action="Filter" onSubmit={(values) => go("decisions", tenant, values)}>
@@ -54,12 +55,12 @@ export function Decisions(route: Route) {
           </>
         )}
       </Form>
-      <DecisionList key={JSON.stringify(route)} {...route} />
+      <DecisionList key={JSON.stringify(route)} {...route} entities={entities} />
     </>
   );
 }
 
-function DecisionList({ tenant, params }: Route) {
+function DecisionList({ tenant, params, entities }: Route & { entities: Entities }) {
   const pages = usePages();
   const [frozen, setFrozen] = useState<Decision[]>();
   const [isDownloading, setDownloading] = useState(false);
@@ -72,11 +73,14 @@ function DecisionList({ tenant, params }: Route) {
     if (isPaused) return frozen;
     const filter = filterOf(params);
     if (!page) return readPage(tenant, filter, pages.token, signal);
-    const earliest = filter.since && filter.since > recently ? filter.since : recently;
-    const since = page.length === PAGE_SIZE ? page.at(-1)?.time : earliest;
+    // The rows that are shown are read again too, since an erasure or the log's retention may have removed them.
+    const shownSince = page.at(-1)?.time ?? recently;
+    const isFull = page.length === PAGE_SIZE;
+    const earliest = isFull || Date.parse(shownSince) < Date.parse(recently) ? shownSince : recently;
+    const since = filter.since && Date.parse(filter.since) > Date.parse(earliest) ? filter.since : earliest;
     const fresh = await readPage(tenant, { ...filter, since }, "", signal);
-    const ids = new Set(fresh.map((each) => each.id));
-    return [...fresh, ...page.filter((each) => !ids.has(each.id))].slice(0, PAGE_SIZE);
+    // Older rows take the places of removed ones.
+    return isFull && fresh.length < PAGE_SIZE ? readPage(tenant, filter, "", signal) : fresh;
   });
   const nodes = useLoad("", nodesNote);
   const oldest = loaded.value?.length === PAGE_SIZE ? loaded.value.at(-1) : undefined;
@@ -110,6 +114,9 @@ function DecisionList({ tenant, params }: Route) {
           <>
             {nodes.value && <Note look="banner warn" text={nodes.value} />}
             {Boolean(nodes.error) && <Note look="banner warn" text={NODES_UNKNOWN} />}
+            {!decisions.length && (
+              <FilterHints entities={entities} refs={[params.subject, params.entity]} member={params.permission} />
+            )}
             <Sampling tenant={tenant} params={params} shown={decisions} />
             {decisions.length ? (
               <DecisionTable tenant={tenant} params={params} decisions={decisions} />

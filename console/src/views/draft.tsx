@@ -23,20 +23,25 @@ const PAGE_SIZE = 20;
 
 export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersion }) {
   const place = `ringward.draft.${tenant}`;
-  const [text, setText] = useState(sessionStorage.getItem(place) ?? latest.schema);
+  const basePlace = `ringward.draft-base.${tenant}`;
+  // Until it is edited, the draft follows the latest version.
+  const [edited, setEdited] = useState(sessionStorage.getItem(place));
+  const text = edited ?? latest.schema;
+  const base = (edited !== null && sessionStorage.getItem(basePlace)) || latest.version;
   const [resets, setResets] = useState(0);
   const [compared, setCompared] = useState<string>();
-  const validation = useLoad(text, async (signal) => {
+  const validation = useLoad([text, latest.version], async (signal) => {
     await pause(300, signal);
     return call<Validation>(tenantPath(tenant, "schemas/validate"), { schema: text, find_orphans: true }, signal);
   });
-  const edit = (edited: string) => {
-    setText(edited);
-    sessionStorage.setItem(place, edited);
+  const edit = (changed: string) => {
+    sessionStorage.setItem(place, changed);
+    sessionStorage.setItem(basePlace, base);
+    setEdited(changed);
   };
   const reset = () => {
     sessionStorage.removeItem(place);
-    setText(latest.schema);
+    setEdited(null);
     setResets(resets + 1);
   };
   const actions = (
@@ -52,7 +57,13 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
   return (
     <div class="columns wide-first">
       <Card title="Draft" actions={actions}>
-        <Editor key={resets} label="Draft" text={text} onChange={edit} marks={validation.value?.faults} />
+        {base !== latest.version && text !== latest.schema && (
+          <p class="banner warn">
+            Version {latest.version} was written after you began this draft. The draft may lack its changes, and is now
+            compared with it.
+          </p>
+        )}
+        <Editor key={`${resets} ${base}`} label="Draft" text={text} onChange={edit} marks={validation.value?.faults} />
       </Card>
       <div class="stack">
         <Card title="Validation">
@@ -60,14 +71,14 @@ export function Draft({ tenant, latest }: { tenant: string; latest: SchemaVersio
         </Card>
         <Card title="Who gains and who loses">
           {validation.value?.fault === null ? (
-            <AccessImpact tenant={tenant} draft={text} />
+            <AccessImpact key={latest.version} tenant={tenant} draft={text} />
           ) : (
             <Muted>A draft that compiles is compared with the latest schema, over all stored data.</Muted>
           )}
         </Card>
         <Card title="Recorded checks" actions={compare}>
           {compared === text ? (
-            <Replay tenant={tenant} latest={latest.schema} draft={text} />
+            <Replay key={latest.version} tenant={tenant} latest={latest.schema} draft={text} />
           ) : (
             <Muted>
               Answers the newest {REPLAYED} recorded checks under the latest schema and under the draft. They bring

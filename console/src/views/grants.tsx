@@ -1,9 +1,9 @@
 // The view "Grants": the grants and bans that reach a permission on an entity, or those that give one subject access.
 import { useState } from "preact/hooks";
 import { call, DEPTH, tenantPath } from "../api";
-import { entityText, parseRef, refText, typeOf } from "../format";
+import { countText, entityText, parseRef, refText, typeOf } from "../format";
 import { useLoad, usePages } from "../loading";
-import { ALLOWED, type GrantsPage, type ListedGrant } from "../messages";
+import { ALLOWED, type Forecast, type GrantsPage, type ListedGrant } from "../messages";
 import { Field, Form } from "../parts/fields";
 import { Card, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
 import { Await, ContextHint, Notice } from "../parts/states";
@@ -13,13 +13,15 @@ import { parseData } from "./access-list";
 import { FactWords, Name, preposition } from "./facts";
 
 const PAGE_SIZE = 50;
+/** The maximum, since a list fails if it changes between two calls. */
+const GRANTS_PER_CALL = 10_000;
 const COLUMNS = ["Effect", "Relationship or condition", "Reaches it", "Period", "Limits"];
 
-/** tone: only a ban has one, since a listed grant may be overruled. */
+/** In the order of the table. tone: only a ban has one, since a listed grant may be overruled. */
 const EFFECTS: Record<string, { name: string; tone?: string; overruled: string }> = {
-  EFFECT_GRANT: { name: "Grant", overruled: "A ban can overrule it." },
   EFFECT_BAN: { name: "Ban", tone: "bad", overruled: "An exception can lift it." },
   EFFECT_EXCEPTION: { name: "Exception", overruled: "A further ban can overrule it." },
+  EFFECT_GRANT: { name: "Grant", overruled: "A ban can overrule it." },
 };
 
 export function Grants({ tenant, params }: Route) {
@@ -64,60 +66,81 @@ export function Grants({ tenant, params }: Route) {
   );
 }
 
-async function listGrants(tenant: string, params: Params, token: string, signal: AbortSignal) {
+/** Reads the whole list and puts the bans first, so that no page shows a grant before the ban that may overrule it. */
+async function listGrants(tenant: string, params: Params, signal: AbortSignal) {
   const body = {
     metadata: { depth: DEPTH },
     entity: parseRef(params.entity ?? "", "entity"),
     permission: params.permission,
     subject: params.subject ? parseRef(params.subject, "subject") : undefined,
     context: { data: parseData(params.data) },
-    page_size: PAGE_SIZE,
-    continuous_token: token,
+    page_size: GRANTS_PER_CALL,
   };
-  const page = await call<GrantsPage>(tenantPath(tenant, "permissions/grants"), body, signal);
+  const found: ListedGrant[] = [];
+  let page: GrantsPage | undefined;
+  do {
+    const further = { ...body, continuous_token: page?.continuous_token };
+    page = await call<GrantsPage>(tenantPath(tenant, "permissions/grants"), further, signal);
+    found.push(...page.grants, ...page.bans);
+  } while (page.continuous_token);
+  const effects = Object.keys(EFFECTS);
+  const grants = found.toSorted((one, other) => effects.indexOf(one.effect) - effects.indexOf(other.effect));
   // Only the schema says whether `*` means everyone, or is an ordinary id.
-  const hasStar = page.grants.some(({ subject }) => subject?.id === "*");
+  const hasStar = grants.some(({ subject }) => subject?.id === "*");
   const entities: Entities = hasStar ? await readEntities(tenant, page.schema_version, signal) : new Map();
-  return { ...page, entities };
+  return { ...page, grants, entities, counts: countsText(grants) };
+}
+
+/** As "1 ban and 121 grants". */
+function countsText(grants: ListedGrant[]): string {
+  const counts = Object.entries(EFFECTS).flatMap(([effect, { name }]) => {
+    const count = grants.filter((each) => each.effect === effect).length;
+    return count ? countText(count, name.toLowerCase()) : [];
+  });
+  return new Intl.ListFormat("en-GB").format(counts);
 }
 
 function GrantList({ tenant, params }: { tenant: string; params: Params }) {
   const pages = usePages();
-  const loaded = useLoad(pages.token, (signal) => listGrants(tenant, params, pages.token, signal));
+  const loaded = useLoad("", (signal) => listGrants(tenant, params, signal));
   const { entity, permission, subject } = params;
-  const title = subject
-    ? `Grants that give ${subject} ${permission} on ${entity}`
-    : `Grants and bans of ${permission} on ${entity}`;
+  const isAllowed = loaded.value?.can === ALLOWED;
+  const start = Number(pages.token);
+  const end = start + PAGE_SIZE;
+  const title = `Grants and bans of ${permission} on ${entity}${subject ? ` for ${subject}` : ""}`;
   return (
     <Card title={title}>
       <Await loaded={loaded}>
-        {({ grants, can, entities }) => (
+        {({ grants, can, entities, counts, ...forecast }) => (
           <div class="stack">
             {subject ? (
               <p role="status">
-                <Verdict can={can} /> <Name text={subject} /> {can === ALLOWED ? "has" : "does not have"}{" "}
-                <b>{permission}</b> on <Name text={entity ?? ""} />. <a href={href("why", tenant, params)}>Why?</a>
+                <Verdict can={can} /> <Name text={subject} /> {isAllowed ? "has" : "does not have"} <b>{permission}</b>{" "}
+                on <Name text={entity ?? ""} />
+                <Until forecast={forecast} />. <a href={href("why", tenant, params)}>Why?</a>
               </p>
             ) : (
               grants.length > 0 && (
                 <p class="muted">
-                  This is what is stored, and not who has access: groups are not expanded, and a ban can overrule a
-                  grant. Enter a subject to check its access.
+                  <b>{counts}.</b> This is what is stored, and not who has access: groups are not expanded, and a ban
+                  can overrule a grant, or block only one of its chains. Enter a subject to check its access.
                 </p>
               )
             )}
             {grants.length > 0 && (
               <Table
-                columns={subject ? [...COLUMNS, "If it is removed"] : COLUMNS}
-                rows={grants.map((grant) => [
-                  JSON.stringify(grant),
-                  <Effect grant={grant} />,
-                  <Source grant={grant} entities={entities} />,
-                  <Chain grant={grant} />,
-                  <Period grant={grant} />,
-                  <Limits grant={grant} />,
-                  grant.required ? <b>Access ends</b> : !grant.condition && <Muted>Access remains</Muted>,
-                ])}
+                columns={isAllowed ? [...COLUMNS, "If it is removed"] : COLUMNS}
+                rows={grants
+                  .slice(start, end)
+                  .map((grant) => [
+                    JSON.stringify(grant),
+                    <Effect grant={grant} />,
+                    <Source grant={grant} entities={entities} />,
+                    <Chain grant={grant} />,
+                    <Period grant={grant} />,
+                    <Limits grant={grant} />,
+                    <Removal grant={grant} />,
+                  ])}
               />
             )}
             {!grants.length && !subject && (
@@ -129,8 +152,31 @@ function GrantList({ tenant, params }: { tenant: string; params: Params }) {
         )}
       </Await>
       <ContextHint error={loaded.error} />
-      <Pager pages={pages} next={loaded.value?.continuous_token} />
+      <Pager pages={pages} next={end < (loaded.value?.grants.length ?? 0) ? String(end) : ""} />
     </Card>
+  );
+}
+
+/** Continues a statement with the time up to which it holds; nothing if it has no end. */
+function Until({ forecast: { until, until_unknown: isUnknown } }: { forecast: Forecast }) {
+  if (!until) return isUnknown ? <>, for an unknown time</> : null;
+  return (
+    <>
+      {isUnknown ? " at least until " : " until "}
+      <Time time={until} />
+    </>
+  );
+}
+
+function Removal({ grant }: { grant: ListedGrant }) {
+  const { required, condition, remains_until: until, remains_unknown: isUnknown } = grant;
+  if (required) return <b>Access ends</b>;
+  if (condition) return null;
+  return (
+    <span class={until || isUnknown ? undefined : "muted"}>
+      Access remains
+      <Until forecast={{ until, until_unknown: isUnknown }} />
+    </span>
   );
 }
 
@@ -186,7 +232,7 @@ function Chain({ grant: { direct, chain } }: { grant: ListedGrant }) {
   );
 }
 
-function Period({ grant: { starts_at: start, ends_at: end } }: { grant: ListedGrant }) {
+function Period({ grant: { starts_at: start, ends_at: end, end_unknown: isUnknown } }: { grant: ListedGrant }) {
   return (
     <>
       {start && (
@@ -197,7 +243,13 @@ function Period({ grant: { starts_at: start, ends_at: end } }: { grant: ListedGr
           </span>
         </div>
       )}
-      {end ? ["until ", <Time time={end} />] : <Muted>no end</Muted>}
+      {end ? (
+        ["until ", <Time time={end} />, isUnknown && " at most"]
+      ) : isUnknown ? (
+        "end unknown"
+      ) : (
+        <Muted>no end</Muted>
+      )}
     </>
   );
 }

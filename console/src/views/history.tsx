@@ -7,8 +7,9 @@ import { usePages } from "../loading";
 import { type Fact, type HistoryEntry, type Paged, RENAME, SCHEDULE } from "../messages";
 import { type CsvFile, Download, type Progress } from "../parts/download";
 import { Choice, Field, Form, requireOption } from "../parts/fields";
+import { FilterHints } from "../parts/filters";
 import { LiveSwitch, NotLive } from "../parts/freshness";
-import { By, Card, FactCode, Id, Pager, Table, Time } from "../parts/layout";
+import { BUILT_IN_CALLERS, By, Card, FactCode, Id, Pager, Table, Time } from "../parts/layout";
 import { isOngoing, PeriodFields, periodName, periodOf } from "../parts/period";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Params, type Route } from "../route";
@@ -93,6 +94,9 @@ function ChangeList({ tenant, params, entities }: Route & { entities: Entities }
       )}
       {undoing && <UndoDialog tenant={tenant} entry={undoing} onClose={() => setUndoing(undefined)} />}
       <NotLive list={loaded} />
+      {loaded.value?.entries.length === 0 && (
+        <FilterHints entities={entities} refs={[involving]} member={params.relation} />
+      )}
       <Await loaded={loaded}>
         {({ entries, continuous_token: next }) =>
           entries.length ? (
@@ -135,7 +139,9 @@ async function readPage(tenant: string, params: Params, token: string, size: num
   requireOption("kind", KINDS, kind);
   requireOption("change", OPERATIONS, operation);
   const body = {
-    ...{ involving, relation, caller },
+    ...{ involving, relation },
+    // The filter takes the words that the column "By" shows. The node knows "anonymous" itself.
+    caller: [...BUILT_IN_CALLERS].find(([, words]) => words === caller)?.[0] || caller,
     ...periodOf(params),
     kinds: kind ? [`HISTORY_KIND_${kind.toUpperCase()}`] : [],
     operation: operation ? `HISTORY_OPERATION_${operation.toUpperCase()}` : undefined,

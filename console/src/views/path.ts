@@ -1,6 +1,15 @@
 // Turns an explanation into a graph that leads from the subject to the entity.
 import { entityText, factText, parseRef } from "../format";
-import { ALLOWED, type Evidence, type Explanation, type Fact, MISSING_VALUE, type Ref, type Step } from "../messages";
+import {
+  ALLOWED,
+  type Evidence,
+  type Explanation,
+  type Fact,
+  MISSING_VALUE,
+  NOT_SET,
+  type Ref,
+  type Step,
+} from "../messages";
 import type { GraphEdge, GraphNode } from "../parts/graph";
 
 const MAX_EDGES = 60;
@@ -67,7 +76,7 @@ export function missingValues({ tree, blocking_rules: rules }: Explanation): str
 }
 
 export const valueText = ({ name, value }: Step["values"][number]) =>
-  value === MISSING_VALUE ? `${name} is missing` : `${name} = ${value}`;
+  `${name} ${value === MISSING_VALUE || value.startsWith(NOT_SET) ? "is" : "="} ${value}`;
 
 export const resultText = (rule: Step) => (rule.can === ALLOWED ? "holds" : "does not hold");
 

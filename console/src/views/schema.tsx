@@ -1,24 +1,33 @@
 // The view "Schema": the versions of a schema as text, as a graph and as differences, and a draft.
 import { useState } from "preact/hooks";
 import { timeText } from "../format";
+import { useLive } from "../live";
 import { useLoad } from "../loading";
 import type { SchemaVersion } from "../messages";
 import { Editor } from "../parts/editor";
 import { Choice } from "../parts/fields";
+import { NotLive } from "../parts/freshness";
 import { Graph, type GraphEdge, type GraphNode } from "../parts/graph";
 import { Card, Muted, Tabs } from "../parts/layout";
 import { Await, Notice } from "../parts/states";
 import { go, href, type Route } from "../route";
-import { definitionLines, type Entities, findVersion, listVersions, readEntities } from "../schema";
+import { definitionLines, type Entities, findVersion, latestVersion, listVersions, readEntities } from "../schema";
 import { Draft } from "./draft";
 
 const TABS = ["Text", "Graph", "Changes", "Draft"];
+const REFRESH_MS = 3000;
 const MAX_TYPES_DRAWN = 60;
 const MAX_MEMBERS_DRAWN = 12;
 
+interface Versions {
+  versions: SchemaVersion[];
+  hasMore: boolean;
+}
+
 export function Schema({ tenant, params }: Route) {
   const [pageCount, setPageCount] = useState(1);
-  const loaded = useLoad([tenant, pageCount], async (signal) => {
+  const loaded = useLive<Versions>([tenant, pageCount], REFRESH_MS, async (signal, known) => {
+    if (known && (known.versions[0]?.version ?? "") === (await latestVersion(tenant, signal))) return known;
     const versions: SchemaVersion[] = [];
     let [token, page] = ["", 0];
     do {
@@ -54,12 +63,13 @@ export function Schema({ tenant, params }: Route) {
           versions.find((each) => each.version === params.base) ?? (listed && versions[versions.indexOf(listed) + 1]);
         const options = [...versions, ...(older.value ? [older.value] : [])].map((each): [string, string] => [
           each.version,
-          `${timeText(each.created_at)} · ${each === latest ? "latest" : each.version}`,
+          `${timeText(each.created_at)} · ${each === latest && !loaded.problem ? "latest" : each.version}`,
         ]);
         const choose = (name: string) => (value: string) =>
           go("schema", tenant, { ...params, base: "", [name]: value });
         return (
           <>
+            <NotLive list={loaded} noun="versions" />
             <div class="toolbar">
               <Tabs label="Form" tabs={TABS.map((name) => [name, link(name), name === tab])} />
               {tab === "Changes" && base && (
