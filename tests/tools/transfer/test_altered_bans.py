@@ -37,6 +37,8 @@ def tenant(empty):
         ("shed:4#barred@user:2044.0", IDS),
         ("shed:4.0#barred@user:2044", IDS),
         ("shed:4#barred@user:NULL", IDS),
+        ("shed:n/a#barred@user:2044", IDS),
+        ("shed:\uff14#barred@user:2044", IDS),
         ("shed:4#barred@user:'02044", IDS),
         ("shed:4#barred@user:zo\xc3\xab", IDS),
         ("shed:4#barred@user:o\u2019hara", IDS),

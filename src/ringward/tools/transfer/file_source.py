@@ -28,13 +28,14 @@ from ringward.tools.transfer.source import Conditional, Rejected, Row, RowItem, 
 # The name of each group is a key of _REJECTIONS or _WARNINGS.
 _DAMAGED_ID = (
     r"(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d++[.,]0+)"
-    r"|(?P<missing>NaN|nan|NULL|null|None|N/A|NA|undefined)"
+    r"|(?P<missing>NaN|nan|NULL|null|None|N/A|n/a|NA|undefined)"
     r"|(?P<quoted>'.*'|'\d+)"
 )
 _SUSPECT_ID = re.compile(rf"(?P<wildcard>\*)|{_DAMAGED_ID}").fullmatch
 _DAMAGED_ID_IN_LINES = re.compile(rf":(?:{_DAMAGED_ID})(?:#|$)", re.MULTILINE).search
 _SUSPECT_CHARACTERS = re.compile(
     r"(?P<misread>[\xc2\xc3][\xa1-\xbf]|\xe2\u20ac)|(?P<typographic>[\u2010-\u2015\u2018-\u201f])"
+    r"|(?P<wide>[\uff10-\uff19])"
 ).search
 _NAN_TEXT = "a value is the text NaN, which often stands for a missing value"
 _ENDED = "a relationship has ended, and is skipped"
@@ -52,6 +53,7 @@ _WARNINGS = {
     "quoted": "an id seems to be quoted with apostrophes, which count as part of it",
     "misread": "an id looks like UTF-8 that was read in another encoding",
     "typographic": "an id has a typographic quote or dash, as word processors insert; it differs from ' and -",
+    "wide": "an id has full-width digits, which differ from 0 to 9",
     "decomposed": "an id is not in Unicode's composed form (NFC); it differs from the composed id that looks the same",
 }
 
