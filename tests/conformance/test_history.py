@@ -245,3 +245,10 @@ async def test_a_failed_retention_counts_what_it_removed_and_continues_there(sto
         with pytest.raises(Unavailable):
             await store.history.remove(0, report)
     assert report.entries_removed == 4
+
+
+async def test_the_anonymous_caller_is_the_empty_one_and_the_one_of_that_name(store):
+    rows = tuples("doc:1#viewer@user:1", "doc:2#viewer@user:1", "doc:3#viewer@user:1")
+    for row, caller in zip(rows, ("", "anonymous", "ann"), strict=True):
+        await write_to(store, "t", [Changeset([row])], author=ANN._replace(caller=caller))
+    assert await changes(store, is_anonymous=True) == [f"+{rows[1]}", f"+{rows[0]}"]
