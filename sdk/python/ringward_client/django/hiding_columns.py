@@ -77,7 +77,7 @@ def _columns(node: Any, queries: tuple[Any, ...]) -> Iterator[Any]:
 
 def _join_keys(alias: str, queries: tuple[Any, ...]) -> Iterator[Any]:
     """Yield the foreign keys on the way to a table of some query."""
-    tables = next((each.alias_map for each in queries if alias in each.alias_map), {})
+    tables: dict[str, Any] = next((each.alias_map for each in queries if alias in each.alias_map), {})
     table = tables.get(alias)
     while table and table.parent_alias:
         yield getattr(table.join_field, "field", table.join_field)

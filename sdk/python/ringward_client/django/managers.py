@@ -95,9 +95,10 @@ def outside_requests(manager: Any, *, has_arguments: bool) -> tuple[Any, Any]:
         InvalidDeclaration: The manager raises, or queries the database.
     """
     args, kwargs = manager._constructor_args if has_arguments else ((), {})
+    kind: Any = type(manager)
     # A new thread and context have none of the state of a request, such as its current tenant.
     with ThreadPoolExecutor(1) as thread:
-        return thread.submit(Context().run, _evaluated, partial(type(manager), *args, **kwargs), manager.model).result()
+        return thread.submit(Context().run, _evaluated, partial(kind, *args, **kwargs), manager.model).result()
 
 
 def queryset_of(manager: Any) -> Any:
