@@ -57,11 +57,11 @@ ROW_SECURITY_FAULT = (
 """Completes "the store …"."""
 
 _PROBLEMS = {
-    "the database role {}, and could hide bans from the node": """
+    "and could hide bans from the node": """
         SELECT current_user::text, format('ALTER TABLE ringward.%I DISABLE ROW LEVEL SECURITY', relname) FROM pg_class
         WHERE relnamespace = to_regnamespace('ringward') AND row_security_active(oid) ORDER BY relname
     """,
-    "the database role {}, as which the triggers of the history run, so revocations would fail": f"""
+    "as which the triggers of the history run, so revocations would fail": f"""
         SELECT pg_get_userbyid(owner)::text, format('ALTER TABLE ringward.%I %s ROW LEVEL SECURITY', relname,
             CASE WHEN pg_has_role(owner, relowner, 'USAGE') THEN 'NO FORCE' ELSE 'DISABLE' END)
         FROM pg_class, LATERAL {_AFFECTED_OWNER} AS affected (owner)
@@ -76,8 +76,8 @@ async def row_security_problem(fetch: Fetch) -> str:
         if rows := await fetch(query):
             statements = "; ".join(statement for _, statement in rows)
             return (
-                f"row-level security applies to {problem.format(rows[0][0])}; as the owner of the tables, run on the"
-                f" primary: `{statements}`"
+                f"row-level security applies to the database role {rows[0][0]}, {problem}; as the owner of the tables,"
+                f" run on the primary: `{statements}`"
             )
     return ""
 
