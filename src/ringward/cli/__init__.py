@@ -14,6 +14,7 @@ bench_commands/       bench
 demo_commands/        quickstart, local-cluster
 
 completion.py and version.py are one command each.
-The other modules are shared: arguments.py, addresses.py, leading_options.py and ignored_options.py handle input;
-terminal.py, progress.py and import_report.py print; running.py and exit_codes.py handle signals and the process's end.
+The other modules are shared: arguments.py, addresses.py, leading_options.py, ignored_options.py and mistyped_bans.py
+handle input; terminal.py, progress.py and import_report.py print; running.py and exit_codes.py handle signals and the
+process's end.
 """

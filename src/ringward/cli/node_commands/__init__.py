@@ -8,7 +8,7 @@ target.py chooses the node and the tenant, and transport_variables.py reads the 
 
 Commands: data.py, apply.py and cascade.py (data), questions.py (check, lookup, filter), grants.py, explain.py,
 decisions.py, history.py, undo.py, erase.py, tenant.py, and contexts.py (context). as_of.py adds --as-of to the commands
-that ask or read, and mistyped_bans.py refuses a list that looks mistyped and may be a ban.
+that ask or read.
 
 Printing: output.py formats results as text or JSON, warnings.py warns of likely mistakes in data and filters, and
 undo_id.py prints the command that undoes a change. undo_text.py formats the plan and the result of an undo.

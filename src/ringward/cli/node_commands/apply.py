@@ -11,9 +11,9 @@ import grpc
 
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import TextForm, parse_texts
+from ringward.cli.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, ClientCommand, long_running
 from ringward.cli.node_commands.impact import ImpactOptions, impact_options, print_impacts
-from ringward.cli.node_commands.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.output import output_option, print_one
 from ringward.cli.node_commands.preview import guard_change, preview_change
 from ringward.cli.node_commands.undo_id import say_undo_on_write

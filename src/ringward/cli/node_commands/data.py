@@ -14,12 +14,12 @@ import grpc
 from ringward.api.rest.json_form import to_object
 from ringward.cli.arguments import DURATION, MOMENT, TextForm, parse_texts
 from ringward.cli.ignored_options import warn_of_ignored
+from ringward.cli.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.apply import apply
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.cascade import RELATION, CascadeOptions, delete_cascade
 from ringward.cli.node_commands.command import ALL_OR_NOTHING, FAILED, ClientCommand, connected_to, long_running
 from ringward.cli.node_commands.impact import ImpactOptions, impact_options, print_impacts
-from ringward.cli.node_commands.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list, print_one
 from ringward.cli.node_commands.preview import guard_change, preview_change
 from ringward.cli.node_commands.undo_id import say_undo_on_write

@@ -12,9 +12,9 @@ import grpc
 from google.protobuf.json_format import MessageToDict
 
 from ringward.cli.arguments import TextForm, parse_texts
+from ringward.cli.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.as_of import as_of_option, state_fields
 from ringward.cli.node_commands.command import ClientCommand
-from ringward.cli.node_commands.mistyped_bans import literal_values_option, refuse_mistyped_bans
 from ringward.cli.node_commands.output import list_output_option, output_option, print_each, print_list
 from ringward.cli.node_commands.warnings import warn_of_wildcards
 from ringward.cli.terminal import warn

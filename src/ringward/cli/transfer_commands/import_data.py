@@ -15,8 +15,8 @@ from click.core import ParameterSource
 from ringward.cli.arguments import DOCUMENT_PATH, TextForm
 from ringward.cli.ignored_options import warn_of_ignored
 from ringward.cli.import_report import held_back_problems, rejected_path, report_rows, warn_of_ignored_input
+from ringward.cli.mistyped_bans import literal_values_option
 from ringward.cli.node_commands.command import FAILED, ClientCommand, tenant_in_folder
-from ringward.cli.node_commands.mistyped_bans import literal_values_option
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.progress import progress_shown
 from ringward.cli.terminal import give_up, say, warn

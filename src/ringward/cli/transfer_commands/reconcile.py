@@ -13,8 +13,8 @@ import click
 
 from ringward.cli.arguments import DOCUMENT_PATH
 from ringward.cli.ignored_options import warn_of_ignored
+from ringward.cli.mistyped_bans import literal_values_option
 from ringward.cli.node_commands.command import FAILED, ClientCommand, read_duration
-from ringward.cli.node_commands.mistyped_bans import literal_values_option
 from ringward.cli.node_commands.undo_id import say_undo_on_write
 from ringward.cli.terminal import give_up, say, warn
 from ringward.cli.transfer_commands.memory import collect_garbage_rarely
