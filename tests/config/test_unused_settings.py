@@ -46,8 +46,10 @@ def warnings_of(tmp_path, text):
             "authn.oidc.audience: ignored, since authn.method is preshared",
         ),
         (
-            f"authn: {{method: oidc, preshared.keys: {KEY},"
-            " oidc: {issuer: https://a, audience: a, roles: check, tenants: t1}}",
+            (
+                f"authn: {{method: oidc, preshared.keys: {KEY},"
+                " oidc: {issuer: https://a, audience: a, roles: check, tenants: t1}}"
+            ),
             "authn.preshared.keys: clients cannot use them",
         ),
     ],
