@@ -162,6 +162,66 @@ def test_only_the_own_serializer_of_a_mapped_action_may_change_access_fields(api
     assert outcome(own, ringward_fields={"owner": "manage"}) == (403, False)
 
 
+def test_the_views_serializer_is_restricted_however_a_handler_builds_it(api, send):
+    whole, other = (api.serializer_of(api.Document, "owner") for _ in range(2))
+
+    def status(choose, action="rename", **attributes):
+        def handler(view, request, **_):
+            serializer = choose(view)(view.get_object(), data=request.data, partial=True)
+            serializer.is_valid(raise_exception=True)
+            serializer.save()
+            return api.Response()
+
+        api.Document.objects.filter(pk=1).update(owner=1)
+        mapping = {"ringward_permissions": {action: "edit"}, "actions": {"patch": action}, action: handler}
+        return send("patch", {"owner": 4}, whole, detail=True, **mapping, **attributes)
+
+    for choose in (lambda view: view.serializer_class, lambda view: view.get_serializer_class(), lambda _: whole):
+        assert [status(choose), status(choose, "partial_update")] == [403, 403]
+        assert status(choose, ringward_fields={"owner": "edit"}) == 200
+    assert status(lambda _: type("Heir", (whole,), {})) == 403
+    assert status(lambda _: other) == 200
+    assert whole(api.Document.objects.get(pk=1), data={"owner": 2}).is_valid()  # outside of a request
+
+
+def test_an_inline_hides_a_row_only_with_the_permission_that_is_named_for_it(app, api, hide):
+    from django.contrib.auth.models import Permission
+    from django.core.checks import run_checks
+    from django.test import Client, override_settings
+
+    from tests.sdk.drive import site
+
+    class Remarks(site.admin.TabularInline):
+        model = api.Comment
+        fk_name = "document"
+        fields = ("title",)
+
+    class Papers(site.RingwardAdminMixin):
+        ringward_permissions = {"change": "edit"}  # noqa: RUF012
+        fields = ("title",)
+        inlines = (Remarks,)
+
+    def retitle(**named):
+        Papers.ringward_fields = named
+        data = {"title": "a", "comments-TOTAL_FORMS": 1, "comments-INITIAL_FORMS": 1}
+        data |= {"comments-0-id": comment.pk, "comments-0-document": 1, "comments-0-title": "gone"}
+        return client.post("/drive/document/1/change/", data).status_code
+
+    comment = api.Comment.objects.create(document_id=1)
+    editor, client, other = app.User.objects.get(username="editor"), Client(), site.admin.AdminSite("papers")
+    editor.is_staff = True
+    editor.save()
+    editor.user_permissions.set(Permission.objects.all())
+    client.force_login(editor, "django.contrib.auth.backends.ModelBackend")
+    hide(api.Comment, title="gone")
+    other.register(app.Document, Papers)
+    with override_settings(ROOT_URLCONF=(site.path("", other.urls),)):
+        assert any(each.msg.startswith("Papers.comments ") for each in run_checks())
+        assert [retitle(), retitle(comments="manage"), retitle(comments="edit")] == [403, 403, 302]
+    assert api.Comment._base_manager.get(pk=comment.pk).title == "gone"
+    other.unregister(app.Document)
+
+
 def test_a_standard_or_only_marked_action_has_no_own_serializer(api, send):
     serializer = api.serializer_of(api.Document, "owner")
     view = {"get_serializer_class": lambda view: {"touch": serializer, "partial_update": serializer}[view.action]}

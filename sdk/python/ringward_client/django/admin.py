@@ -260,11 +260,12 @@ class RingwardAdminMixin(ModelAdmin):  # type: ignore[misc]  # Django has no typ
 
 
 def _changes_access(formset: Any) -> bool:
-    """Return whether an inline adds or deletes a row of a link table, or changes one of its access fields."""
-    if not any(map(is_declared_field, formset.model._meta.fields)):
-        return False
+    """Return whether an inline adds or deletes a row of a link table, or changes an access field of a stored row."""
+    is_link_table = any(map(is_declared_field, formset.model._meta.fields))
     for form in formset.forms:
-        is_whole = form in formset.deleted_forms or (form.instance._state.adding and form.has_changed())
-        if is_whole or any(is_access_field(formset.model, name) for name in form.changed_data):
+        if form in formset.deleted_forms or (form.instance._state.adding and form.has_changed()):
+            if is_link_table:
+                return True
+        elif any(is_access_field(formset.model, name) for name in form.changed_data):
             return True
     return False

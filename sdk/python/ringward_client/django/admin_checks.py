@@ -49,27 +49,35 @@ def unguarded_admins(followers: Collection[Any]) -> Iterator[Finding]:
 
 def locked_admin_fields() -> Iterator[str]:
     """Find the access fields and link tables on the pages of guarded admins that only superusers can change."""
-    utils = import_module("django.contrib.admin.utils")
     link_name = import_module(".admin_choices", __package__).link_name
     for site in import_module("django.contrib.admin.sites").all_sites:
         for model, admin in (
             (model, admin) for model, admin in site._registry.items() if hasattr(admin, "ringward_rows")
         ):
-            given = admin.fields or utils.flatten_fieldsets(admin.fieldsets or ())
-            shown = {*(utils.flatten(given) or fields_for_model(model, exclude=admin.exclude))} - {
-                *admin.readonly_fields
-            }
-            names = [each for each in (*shown, *admin.list_editable) if is_access_field(model, each)]
+            names = _access_fields(admin, model, admin.list_editable)
             reasons = {each: why_guarded(model_field(model, each)) for each in names}
-            for table in (getattr(each, "model", None) for each in admin.inlines):
-                if table and not admin._guarded_admin(table) and any(map(is_declared_field, table._meta.fields)):
+            for inline in admin.inlines:
+                table = getattr(inline, "model", None)
+                if not table or admin._guarded_admin(table):
+                    continue
+                if any(map(is_declared_field, table._meta.fields)):
                     reasons[link_name(model, table)] = "it decides who has access"
+                elif hiding := _access_fields(inline, table):
+                    reasons[link_name(model, table)] = f"a default manager hides rows by its {min(hiding)}"
             for name in reasons.keys() - {*admin.ringward_fields}:
                 yield (
                     f"{type(admin).__name__}.{name} on the site {site.name!r} can be changed only by superusers,"
                     f" because {reasons[name]}. Name the permission on the row that a change needs with"
                     f" ringward_fields = {{{name!r}: …}}"
                 )
+
+
+def _access_fields(admin: Any, model: Any, more: Collection[str] = ()) -> list[str]:
+    """Return the writable access fields on the form of an admin or an inline, and among some more names."""
+    utils = import_module("django.contrib.admin.utils")
+    given = admin.fields or utils.flatten_fieldsets(admin.fieldsets or ())
+    shown = {*(utils.flatten(given) or fields_for_model(model, exclude=admin.exclude))} - {*admin.readonly_fields}
+    return [each for each in (*shown, *more) if is_access_field(model, each)]
 
 
 def _dependent_problem(model: Any, followers: Collection[Any]) -> str:

@@ -218,7 +218,8 @@ def _with_managers(kind: str, related: Related, *, field: Any, source: Source) -
         return rows, source
     return rows, with_option._replace(
         undecided=f"{label} has a manager that hides rows. If hiding a row removes its relationship, as for a grant,"
-        f" declare Related({related.path!r}, all_rows=False); if it stays, as for a ban, all_rows=True"
+        f" declare Related({related.path!r}, all_rows=False); if it stays, as for a ban or for a parent that"
+        " has bans, all_rows=True"
     )
 
 

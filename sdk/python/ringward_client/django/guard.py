@@ -158,12 +158,12 @@ class GuardedView:
         return False
 
     def _handle(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with responding_to_outages(), self._rules.enforced():
+        with responding_to_outages(), self._rules.enforced(), self._serializers.enforced():
             self._decide()
             return handler(*args, **kwargs)
 
     async def _handle_async(self, handler: Any, /, *args: Any, **kwargs: Any) -> Any:
-        with responding_to_outages(), self._rules.enforced():
+        with responding_to_outages(), self._rules.enforced(), self._serializers.enforced():
             await sync_to_async(self._decide)()
             return await handler(*args, **kwargs)
 

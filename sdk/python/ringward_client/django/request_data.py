@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
-from functools import cache, partial, reduce
+from functools import cache, cached_property, partial, reduce
 from typing import Any
 
 from django.core.exceptions import PermissionDenied, ValidationError
@@ -34,11 +34,22 @@ class InputCheck:
     """
 
     def __init__(self, endpoint: Endpoint, allows: Callable[[str, Any], bool]) -> None:
+        self._endpoint = endpoint
         self._view = endpoint.view
         self._rules = FieldRules(endpoint)
         self._allows = allows
         # A list serializer passes each item through the same fields.
         self._writes = cache(lambda field, *path: [*access_writes(field, path, endpoint)])
+
+    def is_of_view(self, serializer: Any) -> bool:
+        """Return whether a serializer has a class that the view uses for this action or a standard one."""
+        if not hasattr(self._view, "get_serializer_class"):
+            return False
+        return type(serializer) is _chosen_class(self._view) or isinstance(serializer, self._standard_classes)
+
+    @cached_property
+    def _standard_classes(self) -> tuple[type, ...]:
+        return (*_standard_classes(self._endpoint),)
 
     def install(self, field: Any) -> None:
         """Make a writable field check each value that it has parsed."""

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from copy import copy
-from functools import cache, partial
+from functools import cache, partial, wraps
 from typing import Any
 
 from django.core.exceptions import PermissionDenied
@@ -26,6 +28,8 @@ from .views import wrap
 
 Offered = Callable[[Any, Sequence[Any]], Any]
 """Returns those of a field's rows that a form shows, given the keys of the selected ones."""
+
+_enforced: ContextVar[SerializerRules | None] = ContextVar("ringward_serializer_rules", default=None)
 
 
 class SerializerRules:
@@ -59,6 +63,20 @@ class SerializerRules:
             return serializer
 
         wrap(view, "get_serializer", get_serializer)
+
+    @contextmanager
+    def enforced(self) -> Iterator[None]:
+        """Restrict the view's serializers also if a handler builds them itself, as ``self.serializer_class()`` does."""
+        token = _enforced.set(self)
+        try:
+            yield
+        finally:
+            _enforced.reset(token)
+
+    def restrict_if_of_view(self, serializer: Any) -> None:
+        """Restrict a serializer that is about to parse data, if it has one of the view's classes."""
+        if not hasattr(serializer.root, "ringward_is_restricted") and self._input.is_of_view(serializer):
+            self.restrict(serializer.root)
 
     def restrict(self, serializer: Any) -> None:
         """Restrict the writable fields, including nested ones.
@@ -228,3 +246,16 @@ def _present_ids(field: Any, rows: list[Any]) -> list[Any]:
     if isinstance(field, ManyRelatedField):
         values = [each for value in values for each in value or ()]
     return [each.pk for each in values if hasattr(each, "pk")]
+
+
+_stock_run_validation = Serializer.run_validation
+
+
+@wraps(_stock_run_validation)
+def _run_validation(serializer: Any, /, *args: Any, **kwargs: Any) -> Any:
+    if rules := _enforced.get():
+        rules.restrict_if_of_view(serializer)
+    return _stock_run_validation(serializer, *args, **kwargs)
+
+
+Serializer.run_validation = _run_validation
