@@ -4,6 +4,8 @@ import { useEffect, useState } from "preact/hooks";
 export interface Loaded<T> {
   value?: T;
   error?: unknown;
+  /** When the value came, in milliseconds since 1970. */
+  atMs?: number;
   reload: () => void;
 }
 
@@ -13,12 +15,12 @@ type Publish<T> = (value: T) => void;
 export function useFeed<T>(key: unknown, run: (publish: Publish<T>, signal: AbortSignal) => Promise<void>): Loaded<T> {
   const [attempt, setAttempt] = useState(0);
   const id = JSON.stringify([key, attempt]);
-  const [state, setState] = useState<{ id: string; value?: T; error?: unknown }>();
+  const [state, setState] = useState<{ id: string; value?: T; error?: unknown; atMs?: number }>();
   useEffect(() => {
     const controller = new AbortController();
     const { signal } = controller;
     setState(undefined);
-    run((value) => signal.aborted || setState({ id, value }), signal).catch((error) => {
+    run((value) => signal.aborted || setState({ id, value, atMs: Date.now() }), signal).catch((error) => {
       if (!signal.aborted) setState({ id, error });
       controller.abort();
     });

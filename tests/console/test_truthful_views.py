@@ -147,3 +147,19 @@ async def test_a_missing_quota_is_not_shown_as_zero_and_is_the_remedy(visit, pag
 async def test_a_filter_that_cannot_match_says_why(visit, page, view, text):
     await visit(view)
     await expect(page.get_by_role("main")).to_contain_text(text)
+
+
+@pytest.mark.parametrize("view", ["why", "grants", "access"])
+async def test_an_answer_that_is_not_followed_has_its_time_and_can_be_renewed(visit, page, served, view):
+    row = f"doc:{view}#viewer@user:ida"
+    await served[1].write(row, tenant=TENANT)
+    await visit(
+        f"{view}?entity=doc:{view}&permission=view" + ("&type=user" if view == "access" else "&subject=user:ida")
+    )
+    await expect(page.get_by_text("Answered at")).to_contain_text(re.compile(r"\d\d:\d\d:\d\d"))
+    sign = page.get_by_text("ida" if view == "access" else "Allowed").first
+    await expect(sign).to_be_visible()
+    await served[1].write(row.replace("viewer", "banned"), tenant=TENANT)
+    await page.get_by_role("button", name="Ask again").click()
+    await expect(page.get_by_text("Answered at")).to_be_visible()
+    await expect(sign).to_be_hidden()

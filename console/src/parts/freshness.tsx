@@ -1,6 +1,8 @@
 // Shows how old the data of a live view is, and says when it is no longer current.
 import { ageText } from "../format";
 import type { Live } from "../live";
+import type { Loaded } from "../loading";
+import { Time } from "./layout";
 
 export function Age({ of }: { of: Live<unknown> }) {
   if (of.value === undefined) return null;
@@ -8,6 +10,21 @@ export function Age({ of }: { of: Live<unknown> }) {
     <span class="age muted small nowrap">
       {of.problem ? "last answer" : "updated"} {ageText(of.ageMs)} ago
     </span>
+  );
+}
+
+/** For an answer that is not followed: a write or the end of a relationship may have changed it since. */
+export function AnsweredAt({ of }: { of: Loaded<unknown> }) {
+  if (!of.value || !of.atMs) return null;
+  return (
+    <p class="inline muted small">
+      <span>
+        Answered at <Time time={new Date(of.atMs).toISOString().replace(/\.\d+/, "")} />
+      </span>
+      <button type="button" onClick={of.reload}>
+        Ask again
+      </button>
+    </p>
   );
 }
 

@@ -6,6 +6,7 @@ import { useFeed, useLoad, usePages } from "../loading";
 import { type Evidence, SOME_PATHS } from "../messages";
 import { Download } from "../parts/download";
 import { type Binding, Field, Form } from "../parts/fields";
+import { AnsweredAt } from "../parts/freshness";
 import { By, Card, Id, Muted, Pager, Table, Tabs, Time } from "../parts/layout";
 import { AsOfField, PastBanner, Unasked } from "../parts/moment";
 import { Await, ContextHint, Failure, Notice } from "../parts/states";
@@ -141,6 +142,7 @@ function AccessList({ query, params, reload }: { query: AccessQuery; params: Par
   return (
     <>
       <PastBanner tenant={tenant} moment={loaded.value?.moment} />
+      {!loaded.value?.moment && <AnsweredAt of={loaded} />}
       <Card
         title={entity ? `Who ${has} ${permission} on ${entity}` : `Where ${subject} ${has} ${permission}`}
         actions={actions}

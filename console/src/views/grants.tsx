@@ -5,6 +5,7 @@ import { countText, entityText, parseRef, refText, typeOf } from "../format";
 import { useLoad, usePages } from "../loading";
 import { ALLOWED, type Forecast, type GrantsPage, type ListedGrant } from "../messages";
 import { Field, Form } from "../parts/fields";
+import { AnsweredAt } from "../parts/freshness";
 import { Card, Muted, Pager, Table, Time, Verdict } from "../parts/layout";
 import { Await, ContextHint, Notice } from "../parts/states";
 import { go, href, isSame, type Params, type Route } from "../route";
@@ -109,7 +110,7 @@ function GrantList({ tenant, params }: { tenant: string; params: Params }) {
   const end = start + PAGE_SIZE;
   const title = `Grants and bans of ${permission} on ${entity}${subject ? ` for ${subject}` : ""}`;
   return (
-    <Card title={title}>
+    <Card title={title} actions={<AnsweredAt of={loaded} />}>
       <Await loaded={loaded}>
         {({ grants, can, entities, counts, ...forecast }) => (
           <div class="stack">

@@ -13,6 +13,7 @@ import {
   type Step,
 } from "../messages";
 import { type Binding, Choice, Field, Form } from "../parts/fields";
+import { AnsweredAt } from "../parts/freshness";
 import { Graph } from "../parts/graph";
 import { Card, Copy, Muted, Table, Time, Verdict } from "../parts/layout";
 import { AsOfField, PastBanner, Unasked } from "../parts/moment";
@@ -51,6 +52,7 @@ export function Why({ tenant, params }: Route) {
         {loaded.value?.record && "The question and its context are those of a recorded decision."}
       </PastBanner>
       <ContextHint error={loaded.error} />
+      {!params.as_of && <AnsweredAt of={loaded} />}
       {isAsked ? (
         <Await loaded={loaded}>
           {(found) =>
