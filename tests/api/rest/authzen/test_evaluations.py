@@ -84,6 +84,8 @@ async def test_a_malformed_item_fails_the_whole_batch(pdp, semantic):
     for item, message in [
         ({}, "resource is missing"),
         ({"resource": {"id": "record-1"}}, "resource.type is missing"),
+        ({**whole, "Subject": entity("user:eve")}, "the item has no field 'Subject'; did you mean 'subject'?"),
+        ({"resouce": READ["resource"]}, "the item has no field 'resouce'"),
         ({**whole, "action": 7}, "action must be an object"),
         ({**whole, "contxt": {"hour": 9}}, "the request has no field 'contxt'"),
     ]:

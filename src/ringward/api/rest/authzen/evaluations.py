@@ -18,6 +18,7 @@ from ringward.api.rest.authzen.reader import (
     EVALUATION_MEMBERS,
     PARTS,
     JsonObject,
+    check_item_spelling,
     check_of,
     check_spelling,
     context_of,
@@ -184,7 +185,7 @@ def _read_items(request: JsonObject, items: Sequence[object]) -> Iterator[tuple[
                 f"at most {MAX_INHERITED_BYTES} bytes in all are accepted"
             )
         try:
-            check_spelling(own)
+            check_item_spelling(own)
             fields = fields_of(whole)
             sources = _sources(whole)
             if sources not in contexts:

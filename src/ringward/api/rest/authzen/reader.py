@@ -136,6 +136,14 @@ def check_spelling(request: JsonObject, known: frozenset[str] = EVALUATION_MEMBE
             warn_of_unknown(holder, members, f"{part}.")
 
 
+def check_item_spelling(item: JsonObject) -> None:
+    """Do as ``check_spelling``, and also refuse a misspelt part: the item would be decided for the batch's default."""
+    if not EVALUATION_MEMBERS.issuperset(item):
+        for part in PARTS:
+            _refuse_misspelt(item, part, "the item")
+    check_spelling(item)
+
+
 def warn_of_unknown(members: JsonObject, known: Collection[str], prefix: str = "") -> None:
     """Log the members of an object that have a value and are not read.
 
@@ -202,7 +210,9 @@ def _misspellings_of(name: str) -> re.Pattern[str]:
     cuts = [(word[:at], word[at:]) for at in range(len(word) + 1)]
     typos = "|".join(f"{head}(?:.?{tail[1:]}|.{tail}|{tail[1::-1]}{tail[2:]})" for head, tail in cuts)
     # "content" is one typo away from "context", but is a word of its own.
-    return re.compile(f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{_ABBREVIATIONS[name]})s?", re.IGNORECASE)
+    return re.compile(
+        f"(?!contents?$)(?:context(?:ual)?[-_]?)?(?:{typos}|{_ABBREVIATIONS.get(name, name)})s?", re.IGNORECASE
+    )
 
 
 def _plain(value: Any, place: str, depth: int = 0) -> Any:
