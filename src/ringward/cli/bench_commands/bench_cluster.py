@@ -140,7 +140,7 @@ def checks(
             trial_run.endpoint_of(access, addresses, is_rest=bool(urls)),
             places=places,
             log_tenant=given["log_tenant"],
-            context=context_of(given["added"], given["data"]),
+            context=context_of(node, given),
             output=output,
         )
     raise click.exceptions.Exit(code)

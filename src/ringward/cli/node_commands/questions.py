@@ -89,7 +89,7 @@ def context_of(node: NodeClient, given: Mapping[str, Any]) -> Context:
     """Return the context for the values of ``context_options``, under the version of --schema-version."""
     added: Sequence[Stored] = given["added"]
     if not given["literal_values"]:
-        refuse_mistyped_bans(node, added, version=given["schema_version"])
+        refuse_mistyped_bans(node, added, version=given.get("schema_version", ""))
     return Context(
         tuples=tuple(item for item in added if isinstance(item, RelationTuple)),
         attributes=tuple(item for item in added if isinstance(item, Attribute)),
