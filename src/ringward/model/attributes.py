@@ -25,7 +25,7 @@ BOOLEANS = {
 
 MISTYPED_LIST = "blanks, quotes, brackets and empty items count in a list; write a,b unless they are meant"
 
-_MISTYPED_ITEM = re.compile(r"""\A(?:[\s"'\u2018-\u201e]|\Z)|\s\Z""")
+_MISTYPED_ITEM = re.compile(r"""\A(?:[\s"'\u2018-\u201e]|\Z)|\s\Z|\n""")
 _MAX_SHOWN = 10
 
 

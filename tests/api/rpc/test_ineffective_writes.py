@@ -84,6 +84,9 @@ async def test_a_ban_on_the_entity_star_is_refused_among_others_and_in_a_context
     assert not await client.can("shed:*#open@user:zoe")
     await client.call("Changes.Apply", apply_request(TENANT, PatternChange(delete=[DataPattern.parse(star)])))
     assert await client.can("shed:*#open@user:zoe")
+    await client.allowing("ineffective-rows").write(star)
+    await by_apply(client, f"{star} until 2020-01-01T00:00Z")
+    assert await client.can("shed:*#open@user:zoe")
 
 
 @pytest.mark.parametrize("text", ["shed:s1#barred@crew:*#member", "user:*$away|boolean:true"])

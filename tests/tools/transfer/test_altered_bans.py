@@ -36,6 +36,7 @@ def tenant(empty):
     [
         ("shed:4#barred@user:2044.0", IDS),
         ("shed:4.0#barred@user:2044", IDS),
+        ("shed:4#barred@user:2,044", IDS),
         ("shed:4#barred@user:NULL", IDS),
         ("shed:n/a#barred@user:2044", IDS),
         ("shed:\uff14#barred@user:2044", IDS),
@@ -57,6 +58,11 @@ def test_an_import_rejects_an_altered_ban_unless_it_is_meant(tenant, ban, option
     assert stored(tenant) == []
     tenant("import", "rows", option)
     assert len(stored(tenant)) == 2
+
+
+def test_an_import_rejects_a_ban_whose_list_has_a_line_for_each_item(tenant):
+    file('entity_type,entity_id,attribute,value\nshed,4,closed_to,"no\nse"\n')
+    assert VALUES in tenant("import", "rows", code=2).stderr
 
 
 def test_an_import_only_warns_of_rows_that_are_no_bans(tenant):

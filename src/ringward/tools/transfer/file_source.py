@@ -27,7 +27,7 @@ from ringward.tools.transfer.source import Conditional, Rejected, Row, RowItem, 
 
 # The name of each group is a key of _REJECTIONS or _WARNINGS.
 _DAMAGED_ID = (
-    r"(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d++[.,]0+)"
+    r"(?P<shortened>\d([.,]\d+)?[eE]\+\d+)|(?P<point>-?\d++[.,]0+)|(?P<grouped>[1-9]\d{0,2}(?:,\d{3})+)"
     r"|(?P<missing>NaN|nan|NULL|null|None|N/A|n/a|NA|undefined)"
     r"|(?P<quoted>'.*'|'\d+)"
 )
@@ -49,6 +49,7 @@ _REJECTIONS = {
 }
 _WARNINGS = {
     "point": "whole numbers seem to have got a decimal point; 7.0 and 7 are different ids",
+    "grouped": "whole numbers seem to have got thousands separators; 2,044 and 2044 are different ids",
     "missing": "an id looks like a missing value",
     "quoted": "an id seems to be quoted with apostrophes, which count as part of it",
     "misread": "an id looks like UTF-8 that was read in another encoding",

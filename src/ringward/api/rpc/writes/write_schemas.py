@@ -6,6 +6,7 @@ must know its grants. So every change commits only while the version that it too
 
 from __future__ import annotations
 
+import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import lru_cache
@@ -21,6 +22,7 @@ from ringward.engine.plan import Plan
 from ringward.model.attributes import Attribute
 from ringward.model.caller import Allowance
 from ringward.model.errors import ErrorCode, InvalidRequest, NotFound
+from ringward.model.periods import ALWAYS
 from ringward.model.renames.log import RenameLog
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.model.turns import in_slices
@@ -69,7 +71,7 @@ class WriteSchemas(NamedTuple):
                         continue
                     admitted.add(names)
                 admit_tuple(self.names, row)
-                if not may_be_ineffective:
+                if not (may_be_ineffective or (WILDCARD in row and _is_ended_by(change, row))):
                     self._ensure_effective(row)
                 if row.looks_like_wildcard and is_undeclared_wildcard(self.names, row):
                     _warn_of_plain_id(self.tenant, row._replace(entity_id="…"))
@@ -151,3 +153,8 @@ async def schemas_at(invoker: Invoker, head: TenantHead, *, version: str = "") -
 def _warn_of_plain_id(tenant: str, row: RelationTuple) -> None:
     """Log once for each relation: the contract's responses have no field for warnings."""
     log.warning("the schema does not declare a written wildcard", tenant=tenant, reason=plain_id_warning(row))
+
+
+def _is_ended_by(change: AtomicChange, row: RelationTuple) -> bool:
+    """Return whether a change writes a row with an end that has passed, which deletes it."""
+    return any(changes.periods.get(row, ALWAYS).has_ended(time.time()) for changes in change.writes)
