@@ -106,7 +106,8 @@ A call of `base.v1` ignores unknown fields, as Permify does, unless that could d
   lost. Elsewhere in the request, they refuse an unknown field that could be meant for the context: one that holds an
   object, a list, or a relationship or attribute in text form. They do ignore the fields `metadata`, `entity`,
   `subject`, `subject_reference` and `arguments`, which other checks and lookups have.
-- **Every call refuses** a `filter` or a `scope` that it does not have, and a tenant other than that of its path.
+- **Every call refuses** a `filter` or a `scope` that it does not have, and a body that names another tenant than
+  its path.
 
 Reads, checks and lookups always accept a comment, such as `_comment`, and a key whose value is null or empty.
 

@@ -179,12 +179,10 @@ async def equations_for(
 
     Args:
         is_solved: Returns whether the caller will give the solver the set at a place. Such a place gets no equation.
-        max_places: Replaces ``MAX_PLACES``; 0 for no limit.
+        max_places: The node's setting, which replaces ``MAX_PLACES``; 0 for no limit.
     """
     await plan.prepare([target])
-    builder = _Builder(
-        read, plan, target, overlay, is_solved, max_places=MAX_PLACES if max_places is None else max_places
-    )
+    builder = _Builder(read, plan, target, overlay, is_solved, max_places=max_places)
     for place in places:
         builder.refer_to(place)
     while builder.waiting:
@@ -205,9 +203,10 @@ class _Builder:
         overlay: Overlay,
         is_solved: Callable[[Place], bool] | None,
         *,
-        max_places: int,
+        max_places: int | None,
     ) -> None:
-        self._max_places = max_places
+        self._max_places = MAX_PLACES if max_places is None else max_places
+        self._advice = "" if max_places is None else "; raise service.permission.max_traversal_nodes"
         self._is_solved = is_solved
         self._read = wildcard_reader(read, plan.schema)
         self._stranger = SubjectRef(target.type, STRANGER)
@@ -230,7 +229,7 @@ class _Builder:
             self.equations.by_place[place] = NONE  # a placeholder until it is built
             self.waiting.append((place, plan))
             if 0 < self._max_places < len(self.equations.by_place):
-                message = f"the lookup visits more than {self._max_places} relations and permissions"
+                message = f"the lookup visits more than {self._max_places} relations and permissions{self._advice}"
                 raise LimitExceeded(message, ErrorCode.MAX_TRAVERSAL_NODES_EXCEEDED)
         return SetReference(place)
 

@@ -205,7 +205,7 @@ def _is_required_in_request(field: FieldDescriptor) -> bool:
     return (
         rules.message.required
         or not (rules.string.ignore_empty or re.search(rules.string.pattern, ""))
-        or rules.int32.gte > 0
+        or (rules.int32.gte > 0 and not rules.int32.ignore_empty)
         or rules.repeated.min_items > 0
     )
 

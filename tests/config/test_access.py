@@ -231,6 +231,8 @@ def test_a_placeholder_in_a_part_of_a_value_stops_the_start(given):
         "vault:secret/data/hush#key",
         "ref+vault://secret/hush#/key",
         "op://shop/hush/password",
+        "/run/secrets/hush",
+        "file:///var/run/secrets/hush",
         "ENC[hush]",
         "{cipher}hush",
         "((hush.key))",

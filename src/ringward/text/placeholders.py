@@ -17,6 +17,7 @@ _PLACEHOLDER = re.compile(
     | (?i:^@Microsoft\.\w+\(|@azurekeyvault)   # @Microsoft.KeyVault(SecretUri=…), token@azurekeyvault
     | ^(?:keyvaultref|secretref|vault):        # vault:secret/data/app#token
     | ^(?:berglas|op|sm|ref\+\w+)://           # op://vault/app/token
+    | ^(?:file:/*)?/(?:var/)?run/secrets/      # the file that holds the value
     | ^arn:aws[\w-]*:(?:secretsmanager|ssm):
     | ^projects/[^/]+/(?:locations/[^/]+/)?secrets/
     """,

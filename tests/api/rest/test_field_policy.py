@@ -180,6 +180,8 @@ async def test_a_node_deletes_nothing_for_an_empty_list_or_another_tenant(rest):
         ("POST", T1 + "changes/delete", {"filters": [{"tuple": GUEST}], "tenant_id": "t2"}),
         ("POST", T1 + "permissions/check", CHECK | {"tenant_id": "t2"}),
         ("POST", T1 + "permissions/check", CHECK | {"metadata": {"depth": 5, "tenant_id": "t2"}}),
+        ("POST", T1 + "permissions/check", CHECK | {"tenant": "t2"}),
+        ("POST", T1 + "permissions/check?scope=room:hall", CHECK),
         ("DELETE", "/v1/tenants/t1", {"id": "t2"}),
     ]:
         assert (await rest.call(method, path, json=body)).status == 400, body

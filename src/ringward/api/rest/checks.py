@@ -17,7 +17,7 @@ from ringward.api.observation.observation import EdgeTransport, Observation, Rec
 from ringward.api.request_cache import MAX_CACHED_REQUEST_BYTES, RequestCache
 from ringward.api.rest.calls import HttpCall, HttpCallContext, UnaryCall, parse_request
 from ringward.api.rest.exchange import Exchange, PathFields
-from ringward.api.rest.field_policy import warn_of_head
+from ringward.api.rest.field_policy import check_query, warn_of_head
 from ringward.api.rest.json_form import to_json
 from ringward.api.services import UnaryEndpoint
 from ringward.model.check import CheckRequest
@@ -99,6 +99,8 @@ class RestChecks:
 
         Raises InvalidRequest.
         """
+        if exchange.request.query:
+            check_query(exchange.request.query, is_strict=False)
         warn_of_head(self._route.rpc, exchange.request)
         body = bytes(exchange.request.body)
         fields = exchange.path_fields

@@ -47,10 +47,10 @@ _SCHEMA_VERSION = ("schema_version", "schemaVersion")
 # Applications reuse parts of one question for another, which may not have them.
 _PARTS_OF_QUESTIONS = frozenset(("metadata", "entity", "subject", "subject_reference", "scope", "arguments"))
 _RESTRICTIONS = ("filter", "scope")
-_TENANT = ("tenant_id", "tenantId")
 _READS_OF_ROWS = ("/base.v1.Data/Read", "/base.v1.Watch/")
 _FACT_IN_TEXT_FORM = re.compile(r"\w+:[^#$]+[#$]\w+[@|]")
 
+_is_tenant = re.compile(r"tenant(_?id)?", re.IGNORECASE).fullmatch
 _is_comment = re.compile(r"comments?|(_+|\$)(comment|note)s?(_\w*|\d+)?|//", re.IGNORECASE).fullmatch
 
 
@@ -91,26 +91,19 @@ class FieldPolicy:
     def check_request(self, request: Message, query: bytes) -> None:
         """Judge the query string and the filters of a request that was read, and log its dropped fields."""
         if query:
-            self._check_query(query)
+            check_query(query, is_strict=self._is_own_call or self._writes or self._rpc.startswith(_READS_OF_ROWS))
         if self.dropped:
             self._check_filters(request)
             self._log_dropped()
 
     def check_tenant(self, in_path: str, *, in_body: str) -> None:
         """Judge the tenant of a request that was read, and those in its dropped fields."""
-        for named in (in_body, *(field.value for field in self.dropped if field.name in _TENANT)):
+        for named in (in_body, *(field.value for field in self.dropped if _is_tenant(field.name))):
             if named not in (in_path, *_BLANKS):
                 raise InvalidRequest(
                     f"the body names the tenant {str(named)[:_MAX_PATH_LENGTH]!r}, and the path"
                     f" {in_path[:_MAX_PATH_LENGTH]!r}; name the tenant only in the path"
                 )
-
-    def _check_query(self, query: bytes) -> None:
-        is_strict = self._is_own_call or self._writes or self._rpc.startswith(_READS_OF_ROWS)
-        for part in query.decode("latin-1").split("&"):
-            name = part.partition("=")[0][:_MAX_PATH_LENGTH]
-            if is_strict or name in _RESTRICTIONS:
-                raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body")
 
     @property
     def _is_own_call(self) -> bool:
@@ -184,6 +177,14 @@ class FieldPolicy:
             else:
                 hint = "the API reference lists the fields of each call"
                 warn_ignored(self._rpc, "the field", hint, name=name, known=field.message.fields_by_name)
+
+
+def check_query(query: bytes, *, is_strict: bool) -> None:
+    """Raise InvalidRequest for a query string that has a filter or a scope, or with ``is_strict`` for any."""
+    for part in query.decode("latin-1").split("&"):
+        name = part.partition("=")[0][:_MAX_PATH_LENGTH]
+        if is_strict or name in _RESTRICTIONS:
+            raise InvalidRequest(f"the query string has {name!r}, but this call reads only its JSON body")
 
 
 def warn_of_head(call: str, request: HttpRequest) -> None:
