@@ -75,7 +75,8 @@ async def test_bad_requests_are_invalid(transport, monkeypatch):
         url = f"{node.rest_url}/v1/tenants/t1/permissions/check"
         async with aiohttp.request("POST", url, data=b" " * 20_000) as response:
             assert response.status == 429
-        batch = {"resource": entity, "subject": subject, "evaluations": [{"action": {"name": "viewer"}}, {}]}
+        items = [{"action": {"name": name}} for name in ("viewer", "no name")]
+        batch = {"resource": entity, "subject": subject, "evaluations": items}
         async with aiohttp.request("POST", f"{node.rest_url}/access/v1/evaluations", json=batch) as response:
             assert response.status == 200
         expected = {("check", "ok"): 2, ("check", "invalid"): 5, ("write", "ok"): 1, ("write", "invalid"): 2}

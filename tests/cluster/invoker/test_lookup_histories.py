@@ -13,7 +13,7 @@ from ringward.cluster.task_group import kept_running
 from ringward.cluster.tenants.heads import invalidation_log
 from ringward.cluster.tenants.heads.invalidation_log import InvalidationLog
 from ringward.engine.lookup import subjects, windows
-from ringward.engine.lookup.entities import lookup_entities
+from ringward.engine.lookup.entities import admit_scope, lookup_entities
 from ringward.engine.lookup.subjects import lookup_subject_list, lookup_subjects
 from ringward.engine.plan import Plan
 from ringward.model.check import NO_CONTEXT
@@ -135,6 +135,9 @@ class PagedHistory:
 
 
 async def _uncached(method, *arguments):
+    _, plan, _, asked = arguments
+    if method == "entities" and asked.scope:
+        await admit_scope(plan, asked)
     if method == "subject_list":
         is_everyone, _, ids = await lookup_subject_list(*arguments, about=1)
         yield is_everyone

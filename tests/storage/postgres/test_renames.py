@@ -22,4 +22,4 @@ async def test_the_migration_is_not_reverted_during_a_rename(store, database):
     with pytest.raises(StorageFailed, match="a rename is not finished in the tenants 't1'"):
         await migrations.down(13)
     await write_schema(store, NEW)
-    assert [step.number for step in await migrations.down(13)] == [15, 14]
+    assert [step.number for step in await migrations.down(13)] == [16, 15, 14]

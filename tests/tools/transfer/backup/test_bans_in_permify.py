@@ -45,7 +45,8 @@ def copy(source, target, monkeypatch):
 
         def copy(*, delete=(), write=(), options=(), code=0):
             since, before = map(readable_snap_token, (source, target))
-            command(source, "data", "apply", *(f"--delete={x}" for x in delete), *(f"--write={x}" for x in write))
+            changes = [*(f"--delete={x}" for x in delete), *(f"--write={x}" for x in write)]
+            command(source, "data", "apply", "--literal-values", *changes)
             result = catch_up(source, other, since, *options, code=code)
             commits = (each.changes.data_changes for each in follow_to_present(target, before, FeedRequest()))
             return result, [{str(item_of(change)) for change in each} for each in commits if each]
