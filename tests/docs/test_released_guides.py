@@ -14,7 +14,7 @@ _LISTING = ["git", "ls-tree", "--name-only", RELEASES[NEWEST], "docs/", "docs/gu
 PAGES = [
     page
     for page in subprocess.run(_LISTING, cwd=ROOT, capture_output=True, text=True, check=False).stdout.split()
-    if page.startswith(("docs/tutorial", "docs/guides/")) and page != "docs/guides/languages.md"  # generated clients
+    if page.startswith(("docs/tutorial", "docs/guides/"))
 ]
 
 STEPS = {}
@@ -24,6 +24,7 @@ STEPS = {}
 def upgraded(page):
     """Return the text of a released page, with the upgrade steps applied."""
     text = (source_of(NEWEST) / page).read_text("utf-8")
+    text = text.partition("\n## Generate a client")[0]  # test_languages.py generates them from today's files
     unreleased = (ROOT / "CHANGELOG.md").read_text("utf-8").partition(f"\n## {NEWEST} ")[0]
     for step, replacements in STEPS.get(page, {}).items():
         assert step in unreleased
