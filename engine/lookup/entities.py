@@ -27,13 +27,12 @@ from ringward.engine.lookup.windows import GivenWindows, Windows
 from ringward.engine.overlay import overlay_of
 from ringward.engine.plan import Plan
 from ringward.model.check import CheckAnswer, CheckRequest, Question, Verdict
-from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded, NotFound
+from ringward.model.errors import AuthzError, ErrorCode, InvalidRequest, LimitExceeded
 from ringward.model.lookup import EntitiesRequest
 from ringward.model.snapshot import Snapshot
-from ringward.model.suggestions import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, EntityRef
+from ringward.schema.admission import admit_scope_types
 from ringward.schema.compiled import RelationTarget
-from ringward.schema.source import did_you_mean
 from ringward.storage.reads import GraphReader
 
 _FEW_GIVEN = 1_000  # a scope with up to this many ids is checked id by id, without a traversal
@@ -99,16 +98,11 @@ async def admit_scope(plan: Plan, request: EntitiesRequest) -> None:
         NotFound: The schema lacks one of its types.
         InvalidRequest: None of its types is that of the results, or on the way to them.
     """
-    schema = plan.schema
-    for kind in sorted(request.scope.keys() - schema.entities.keys()):
-        message = f"the scope has the unknown entity type {kind[:MAX_NAME_LENGTH]!r}"
-        hint = did_you_mean(kind, schema.entities)
-        raise NotFound(f"{message}; {hint}" if hint else message, ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
-    # The lookup itself reports an unknown permission.
-    if request.entity_type in request.scope or not schema.definition(request.entity_type).has_member(
-        request.permission
-    ):
+    admit_scope_types(plan.schema, request.scope)
+    if request.entity_type in request.scope:
         return
+    if not plan.schema.definition(request.entity_type).has_member(request.permission):
+        return  # the lookup itself reports that
     on_the_way = (await _expansion(plan, request)).intermediate_types
     if on_the_way.isdisjoint(request.scope):
         raise InvalidRequest(

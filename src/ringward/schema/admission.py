@@ -16,6 +16,7 @@ from typing import NamedTuple
 from ringward.model.attributes import Attribute, AttributeKind
 from ringward.model.check import Context
 from ringward.model.errors import ErrorCode, InvalidRequest, LimitExceeded, NotFound
+from ringward.model.suggestions import MAX_NAME_LENGTH
 from ringward.model.tuples import WILDCARD, RelationTuple
 from ringward.schema.compiled import CompiledSchema, EntityDefinition, RelationTarget
 from ringward.schema.compiler import compile_schema
@@ -81,6 +82,14 @@ def admit_subject_type(schema: CompiledSchema, subject_type: str, relation: str)
         hint = did_you_mean(relation, (*definition.relations, *definition.permissions))
         message = f"entity type {subject_type!r} has no relation or permission {relation!r}"
         raise _unknown(message, hint, ErrorCode.RELATION_DEFINITION_NOT_FOUND)
+
+
+def admit_scope_types(schema: CompiledSchema, types: Iterable[str]) -> None:
+    """Raise NotFound unless the schema has all entity types of a lookup's scope."""
+    if unknown := set(types).difference(schema.entities):
+        kind = min(unknown)
+        message = f"the scope has the unknown entity type {kind[:MAX_NAME_LENGTH]!r}"
+        raise _unknown(message, did_you_mean(kind, schema.entities), ErrorCode.ENTITY_DEFINITION_NOT_FOUND)
 
 
 def ensure_effective(schema: CompiledSchema, restrictions: Restrictions, row: RelationTuple | Attribute) -> None:
