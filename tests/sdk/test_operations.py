@@ -239,3 +239,12 @@ def test_a_watch_without_a_schema_is_warned_of(ringward_client, caplog):
     assert next(commits).snap_token
     commits.close()
     assert ["has no schema" in each for each in caplog.messages] == [True]
+
+
+def test_expand_sends_the_depth_of_the_client(ringward_address):
+    chain = "permission a = owner\npermission b = a\npermission c = b\npermission d = c"
+    with Client(ringward_address, tenant="depths", depth=3) as client:
+        client.write_schema(f"entity user {{}}\nentity document {{\nrelation owner @user\n{chain}\n}}")
+        assert client.expand("c", PLAN).operator == "subjects"
+        with pytest.raises(CallFailed, match="needs a depth of more than 3"):
+            client.expand("d", PLAN)
